@@ -4,8 +4,7 @@ use std::fmt::Write as _;
 
 use clap::builder::{StyledStr, Styles};
 
-pub(crate) const ABOUT: &str =
-    "Train models and run queries on data that stays with its owners";
+pub(crate) const ABOUT: &str = "Train models and run queries on data that stays with its owners";
 
 pub(crate) const CLOSING: &str = "\
 Start with `tributary demo`. `tributary help COMMAND` explains a command.

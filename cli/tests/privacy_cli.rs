@@ -40,7 +40,7 @@ fn statement() -> PrivacyStatement {
         fallback_survivors: None,
         room: None,
     });
-    let job = JobPrivacy::of("training", training.unwrap(), 300, 1e-6);
+    let job = JobPrivacy::new("training", training.unwrap(), 300, 1e-6);
     let about = Identification {
         unit: Unit::Record,
         job_hash: Some("<b>&".to_owned()),

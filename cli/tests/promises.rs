@@ -3,9 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use tributary_control_plane::catalogue::Entry;
-use tributary_control_plane::query::{Inquiry, Noise};
-use tributary_job::catalogue::{DatasetCard, Facts};
-use tributary_sql::{Forecast, Question};
+use tributary_control_plane::query::{Noise, PreparedQuery};
+use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
+use tributary_sql::{Forecast, ParsedQuery};
 use tributary_wire::control::CatalogueEntry;
 
 use tributary_federation::query::{FileSettings, QueryRequest};
@@ -16,12 +16,12 @@ const SQL: &str = "SELECT port, COUNT(*) AS n, AVG(delay) AS late FROM flights G
 const ROWS: usize = 60;
 
 /// Returns the forecast for real agencies whose dataset cards match the tables.
-fn of_agencies(agencies: usize) -> Forecast {
+fn forecast_for_agencies(agencies: usize) -> Forecast {
     let card = "title = \"Flights\"\ndescription = \"x\"\ncontact = { name = \"x\", email = \"a@b.example\" }\n\
                 terms = { permission = \"GRU\" }\n[columns.delay]\nnumber = { min = 0, max = 9 }\n\
                 [columns.port]\ncategory = { values = [\"EWR\", \"JFK\"] }\n";
     let entry = |agency: usize| {
-        let facts = Facts {
+        let facts = RegistrationFacts {
             agency: format!("a{agency}"),
             dataset: "flights".into(),
             records: ROWS as u64,
@@ -41,10 +41,10 @@ fn of_agencies(agencies: usize) -> Forecast {
         Entry { report, card: Some(DatasetCard::from_toml(card, facts).unwrap()) }
     };
     let entries: Vec<Entry> = (0..agencies).map(entry).collect();
-    let question = Question::parse(SQL).unwrap();
+    let question = ParsedQuery::parse(SQL).unwrap();
     let inquiry =
-        Inquiry::within(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
-    inquiry.forecast(&inquiry.there()).unwrap()
+        PreparedQuery::new(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
+    inquiry.forecast(&inquiry.connected_agencies()).unwrap()
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn simulated_and_real_agencies_promise_the_same() {
             assert!(request.plan().is_err());
             continue;
         }
-        let (simulated, real) = (request.plan().unwrap().0, of_agencies(agencies));
+        let (simulated, real) = (request.plan().unwrap().0, forecast_for_agencies(agencies));
         assert_eq!(simulated.cost, real.cost, "{agencies} agencies");
         assert_eq!((simulated.count, simulated.widths), (real.count, real.widths), "{agencies}");
     }

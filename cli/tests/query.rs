@@ -105,7 +105,10 @@ fn mistakes_name_who_what_and_what_to_do() {
     };
     fails(&[BY_ORIGIN], &["agency4", "no column \"delay\""]);
     fails(&["SELECT MAX(delay) FROM flights"], &["line 1, column 8: MAX shows a single record"]);
-    fails(&["SELECT COUNT(*) FROM flight"], &["no agency has a table flight; did you mean flights?"]);
+    fails(
+        &["SELECT COUNT(*) FROM flight"],
+        &["no agency has a table flight; did you mean flights?"],
+    );
     fails(&["--noise", "0.01", "SELECT COUNT(*) FROM flights"], &["--noise must be 0, or"]);
     fails(&["--plan", "--noise", "0", "SELECT COUNT(*) FROM flights"], &["--plan"]);
     std::fs::write(folder.path().join("agency5/flights.jsonl"), "{}\n").unwrap();

@@ -9,7 +9,7 @@ use std::process::Command;
 type File<'a> = (&'a str, Vec<u8>);
 
 /// Queries these tables without noise. Returns the CSV answer or the error, and the other output.
-fn ask(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
+fn run_query(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
     let folder = tempfile::tempdir().unwrap();
     for (agency, (name, content)) in files.iter().enumerate() {
         let own = folder.path().join(format!("agency{agency}"));
@@ -26,7 +26,7 @@ fn ask(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, Strin
 }
 
 /// Encodes text as windows-1252.
-fn western(text: &str) -> Vec<u8> {
+fn encode_windows_1252(text: &str) -> Vec<u8> {
     text.chars().map(|letter| u8::try_from(u32::from(letter)).unwrap()).collect()
 }
 
@@ -41,7 +41,7 @@ fn tables_of_many_programs_give_one_answer() {
     let files: [File<'_>; 6] = [
         ("t.csv", "x,town\n1234.5,Köln\n2,Bonn\n".into()),
         ("t.csv", "Auszug;\n;\nx;town\n1.234,50;Köln\n2;Bonn\n".into()),
-        ("t.csv", western("x;town;note\n1234,5;Köln;größer\n2;Bonn;\n")),
+        ("t.csv", encode_windows_1252("x;town;note\n1234,5;Köln;größer\n2;Bonn;\n")),
         ("t.txt", wide.collect()),
         (
             "t.jsonl",
@@ -49,14 +49,14 @@ fn tables_of_many_programs_give_one_answer() {
         ),
         ("t.csv", late.into()),
     ];
-    let (answer, said) = ask(&files, &["--encoding", "windows-1252", BY_TOWN]);
+    let (answer, said) = run_query(&files, &["--encoding", "windows-1252", BY_TOWN]);
     assert_eq!(answer.as_deref(), Ok("town,x\nBonn,10\nKöln,7407\n"), "{said}");
     let days: [File<'_>; 3] = [
         ("t.csv", "day\n2024-01-31\n2024-01-31\n2024-02-01\n".into()),
         ("t.csv", "day\n1/31/2024\n1/31/2024\n2/1/2024\n".into()),
         ("t.csv", "day\n31-1-2024\n31-1-2024\n1-2-2024\n".into()),
     ];
-    let (answer, said) = ask(&days, &["SELECT day, COUNT(*) AS n FROM t GROUP BY day"]);
+    let (answer, said) = run_query(&days, &["SELECT day, COUNT(*) AS n FROM t GROUP BY day"]);
     assert_eq!(answer.as_deref(), Ok("day,n\n2024-01-31,6\n2024-02-01,3\n"), "{said}");
 }
 
@@ -65,8 +65,18 @@ fn a_row_that_cannot_be_read_is_never_left_out() {
     let sum = "SELECT SUM(x) AS x FROM t";
     let fine: File<'_> = ("t.csv", "x,town\n1,Bonn\n".into());
     for (name, content, sql, expected) in [
-        ("t.csv", western("x,town\n1,Bonn\n2,Köln\n"), BY_TOWN, "line 3: text that is not UTF-8"),
-        ("t.csv", western("x,town\n1,Bonn\n2,Köln\n"), BY_TOWN, "--encoding \"windows-1252\""),
+        (
+            "t.csv",
+            encode_windows_1252("x,town\n1,Bonn\n2,Köln\n"),
+            BY_TOWN,
+            "line 3: text that is not UTF-8",
+        ),
+        (
+            "t.csv",
+            encode_windows_1252("x,town\n1,Bonn\n2,Köln\n"),
+            BY_TOWN,
+            "--encoding \"windows-1252\"",
+        ),
         ("t.csv", b"x,town\n1,K\x94ln\n".to_vec(), BY_TOWN, "MS-DOS"),
         ("t.csv", "x,town\n1,Bonn\n2\n".into(), sum, "line 3: 1 cells, the header has 2"),
         ("t.tsv", "x\ttown\n1\t1\tBonn\n".into(), sum, "row.names = FALSE"),
@@ -74,14 +84,14 @@ fn a_row_that_cannot_be_read_is_never_left_out() {
         ("t.json", "{\"x\": {\"0\": 1, \"1\": 2}}\n".into(), sum, "lines=True"),
         ("t.csv", "x,town\n1,\"Bonn\n2,Ulm\n".into(), sum, "line 2: a quotation mark"),
     ] {
-        let error = ask(&[fine.clone(), (name, content)], &[sql]).0.unwrap_err();
+        let error = run_query(&[fine.clone(), (name, content)], &[sql]).0.unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
         assert!(error.contains("agency1: ") && error.contains(name), "{error}");
         assert!(!error.contains("[tables]") && !error.contains("mapping"), "{error}");
     }
     // All rows are read if the query does not use the text column.
-    let foreign: File<'_> = ("t.csv", western("x;town\n1,5;Köln\n2;Bonn\n"));
-    assert_eq!(ask(&[foreign], &[sum]).0.as_deref(), Ok("x\n3.5\n"));
+    let foreign: File<'_> = ("t.csv", encode_windows_1252("x;town\n1,5;Köln\n2;Bonn\n"));
+    assert_eq!(run_query(&[foreign], &[sum]).0.as_deref(), Ok("x\n3.5\n"));
 }
 
 #[test]
@@ -89,40 +99,44 @@ fn what_a_file_does_not_show_has_an_option() {
     let sum = "SELECT SUM(x) AS x FROM t";
     let thousands: File<'_> = ("t.csv", "x;y\n1.234;1\n2.345;2\n".into());
     let points: File<'_> = ("t.csv", "x,y\n1.234,1\n0.25,2\n0.25,2\n".into());
-    let error = ask(&[points.clone(), thousands.clone()], &[sum]).0.unwrap_err();
+    let error = run_query(&[points.clone(), thousands.clone()], &[sum]).0.unwrap_err();
     assert!(error.contains("agency1: ") && error.contains("column \"x\": 1,234 or"), "{error}");
     assert!(error.contains("use --decimal \".\" or \",\""), "{error}");
     // `--decimal` applies to the ambiguous file, even if another agency's file has a different decimal mark.
     for (mark, expected) in [(",", "x\n3580.734\n"), (".", "x\n5.313\n")] {
-        let (answer, _) = ask(&[points.clone(), thousands.clone()], &["--decimal", mark, sum]);
+        let (answer, _) =
+            run_query(&[points.clone(), thousands.clone()], &["--decimal", mark, sum]);
         assert_eq!(answer.as_deref(), Ok(expected), "{mark}");
     }
     let days: [File<'_>; 1] = [("t.csv", "day\n3-4-2020\n5-6-2020\n".into())];
     let by_day = "SELECT day, COUNT(*) AS n FROM t GROUP BY day";
-    let error = ask(&days, &[by_day]).0.unwrap_err();
+    let error = run_query(&days, &[by_day]).0.unwrap_err();
     assert!(
         error.contains("column \"day\"") && error.contains("use --date \"M/D/YYYY\""),
         "{error}"
     );
-    let (answer, _) = ask(&days, &["--date", "D/M/YYYY", by_day]);
+    let (answer, _) = run_query(&days, &["--date", "D/M/YYYY", by_day]);
     assert_eq!(answer.as_deref(), Ok("day,n\n2020-04-03,1\n2020-06-05,1\n"));
-    let error = ask(&days, &["--date", "later", by_day]).0.unwrap_err();
+    let error = run_query(&days, &["--date", "later", by_day]).0.unwrap_err();
     assert!(error.contains("--date \"later\": a pattern like"), "{error}");
-    let error = ask(&days, &["--encoding", "cp850", by_day]).0.unwrap_err();
+    let error = run_query(&days, &["--encoding", "cp850", by_day]).0.unwrap_err();
     assert!(error.contains("--encoding: unknown encoding"), "{error}");
 
     let words: [File<'_>; 1] = [("t.csv", "x,y\n1,\n2,\n4,\nunknown,\n".into())];
-    let (answer, said) = ask(&words, &["SELECT AVG(x) AS x FROM t"]);
+    let (answer, said) = run_query(&words, &["SELECT AVG(x) AS x FROM t"]);
     assert_eq!(answer.as_deref(), Ok("x\n2.33333333333\n"));
     for part in ["1 cells of x are not numbers and count as missing", "line 5"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     let units: [File<'_>; 1] = [("t.csv", "x\n3 kg\n4 kg\n".into())];
-    let error = ask(&units, &[sum]).0.unwrap_err();
-    assert!(error.contains("that is not a number is \"3 kg\"") && error.contains("line 2"), "{error}");
-    let (answer, _) = ask(&words, &["--missing", "unknown", sum]);
+    let error = run_query(&units, &[sum]).0.unwrap_err();
+    assert!(
+        error.contains("that is not a number is \"3 kg\"") && error.contains("line 2"),
+        "{error}"
+    );
+    let (answer, _) = run_query(&words, &["--missing", "unknown", sum]);
     assert_eq!(answer.as_deref(), Ok("x\n7\n"));
-    let error = ask(&words, &["SELECT AVG(y) AS y FROM t"]).0.unwrap_err();
+    let error = run_query(&words, &["SELECT AVG(y) AS y FROM t"]).0.unwrap_err();
     assert!(error.contains("no agency has a value in column y"), "{error}");
 }
 
@@ -135,27 +149,27 @@ fn days_that_only_their_owner_can_read_have_options() {
         ("t.csv", "day\n10-MAR-24\n11-MAR-24\n".into()),
         ("t.csv", "day\n2024-03-10\n2024-03-11\n".into()),
     ];
-    let said = ask(&oracle, &[late]).1;
+    let said = run_query(&oracle, &[late]).1;
     assert!(said.contains("--date \"D-MON-YY\"") && said.contains("--first-year 1930"), "{said}");
     let century = ["--date", "D-MON-YY", "--first-year", "1930"];
-    let (answer, _) = ask(&oracle, &[&century[..], &[late]].concat());
+    let (answer, _) = run_query(&oracle, &[&century[..], &[late]].concat());
     assert_eq!(answer.as_deref(), Ok("n\n2\n"));
-    let error = ask(&oracle, &["--date", "D-MON-YY", late]).0.unwrap_err();
+    let error = run_query(&oracle, &["--date", "D-MON-YY", late]).0.unwrap_err();
     assert!(error.contains("--first-year 1930 says") && !error.contains("first_year"), "{error}");
     // Together with other agencies' dates, these dates need no option.
     let digits: [File<'_>; 2] = [("t.csv", "day\n20240310\n20240311\n".into()), oracle[1].clone()];
     let two = Ok("day,n\n2024-03-10,2\n2024-03-11,2\n");
-    assert_eq!(ask(&digits, &[by_day]).0.as_deref(), two);
-    let error = ask(&digits[..1], &[late]).0.unwrap_err();
+    assert_eq!(run_query(&digits, &[by_day]).0.as_deref(), two);
+    let error = run_query(&digits[..1], &[late]).0.unwrap_err();
     assert!(error.contains("--date YYYYMMDD"), "{error}");
-    let (answer, _) = ask(&digits[..1], &["--date", "YYYYMMDD", late]);
+    let (answer, _) = run_query(&digits[..1], &["--date", "YYYYMMDD", late]);
     assert_eq!(answer.as_deref(), Ok("n\n1\n"));
     let clocks: [File<'_>; 2] = [
         ("t.csv", "seen\n2024-03-11T03:30:00Z\n".into()),
         ("t.jsonl", "{\"seen\": \"2024-03-10T23:30:00-04:00\"}\n".into()),
     ];
     let hour = "SELECT HOUR(seen) AS h, COUNT(*) AS n FROM t GROUP BY h";
-    assert_eq!(ask(&clocks, &["--timezone", "-04:00", hour]).0.as_deref(), Ok("h,n\n23,2\n"));
+    assert_eq!(run_query(&clocks, &["--timezone", "-04:00", hour]).0.as_deref(), Ok("h,n\n23,2\n"));
 }
 
 /// Ambiguous cells are reported, and values that cannot be ordered match no range.
@@ -166,28 +180,29 @@ fn cells_that_are_something_else_are_named() {
         ("t.csv", "x\n45361\n45362\n45363\n".into()),
         ("t.csv", "x\n2024-03-10\n2024-03-11\n".into()),
     ];
-    let (answer, said) = ask(&serial, &[late]);
+    let (answer, said) = run_query(&serial, &[late]);
     assert_eq!(answer.as_deref(), Ok("n\n1\n"));
     assert!(said.contains("3 cells of x are not days"), "{said}");
     let money: [File<'_>; 1] = [("t.csv", "x\n100 JPY\n5 EUR\n".into())];
-    let (answer, said) = ask(&money, &["SELECT AVG(x) FROM t"]);
+    let (answer, said) = run_query(&money, &["SELECT AVG(x) FROM t"]);
     assert!(answer.unwrap_err().contains("x has amounts in EUR and JPY"), "{said}");
     let gaps: [File<'_>; 2] =
         [("t.csv", "x,y\nNA,1\nm,2\n".into()), ("t.csv", "x,y\n,1\nf,2\n".into())];
-    let said = ask(&gaps, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
+    let said = run_query(&gaps, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
     assert!(said.contains("use --missing NA"), "{said}");
     let blank: [File<'_>; 1] = [("t.csv", "x,y\n1,a\n,\n\n2,b\n,\n".into())];
-    let (answer, said) = ask(&blank, &["SELECT COUNT(*) AS n FROM t"]);
+    let (answer, said) = run_query(&blank, &["SELECT COUNT(*) AS n FROM t"]);
     assert!(
         answer.is_ok_and(|n| n == "n\n2\n") && said.contains("1 rows without any value"),
         "{said}"
     );
     let kept: [File<'_>; 2] =
         [("t.csv", "x,y\n\"=\"\"01001\"\"\",1\n".into()), ("t.csv", "x,y\n01001,2\n".into())];
-    let (answer, said) = ask(&kept, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
+    let (answer, said) = run_query(&kept, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
     assert_eq!(answer.as_deref(), Ok("x,n\n01001,2\n"), "{said}");
     let marks: [File<'_>; 1] = [("t.csv", "x\n1-\n2\n2-\n3\n4\n".into())];
-    let (answer, said) = ask(&marks, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x ORDER BY x"]);
+    let (answer, said) =
+        run_query(&marks, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x ORDER BY x"]);
     assert_eq!(answer.as_deref(), Ok("x,n\n1-,1\n2,1\n2-,1\n3,1\n4,1\n"), "{said}");
 }
 
@@ -195,7 +210,7 @@ fn cells_that_are_something_else_are_named() {
 fn rows_of_nobody_are_counted_for_the_reader() {
     let rows: [File<'_>; 2] =
         [("t.csv", "who\na\nb\n".into()), ("t.csv", "who,x\na,1\n,2\nNA,3\n".into())];
-    let (answer, said) = ask(&rows, &["--person", "who", "SELECT COUNT(*) AS n FROM t"]);
+    let (answer, said) = run_query(&rows, &["--person", "who", "SELECT COUNT(*) AS n FROM t"]);
     assert_eq!(answer.as_deref(), Ok("n\n3\n"), "{said}");
     assert!(said.contains("2 rows do not count: who does not identify their person"), "{said}");
     assert!(said.contains("agency1: ") && said.contains("line 3"), "{said}");
@@ -205,7 +220,7 @@ fn rows_of_nobody_are_counted_for_the_reader() {
 fn texts_of_a_writer_who_knows_numbers_stay_texts() {
     let codes: [File<'_>; 1] =
         [("t.jsonl", "{\"x\": \"1E2\"}\n{\"x\": \"100\"}\n{\"x\": \"100\"}\n".into())];
-    let (answer, said) = ask(&codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
+    let (answer, said) = run_query(&codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
     assert_eq!(answer.as_deref(), Ok("x,n\n100,2\n1E2,1\n"), "{said}");
 }
 
@@ -213,9 +228,9 @@ fn texts_of_a_writer_who_knows_numbers_stay_texts() {
 fn rows_that_may_have_become_a_text_are_told_of() {
     let sum = "SELECT SUM(x) AS x FROM t";
     let swallowed: [File<'_>; 1] = [("t.csv", "x,y,z\n1,a,\"b\n2,c,d\n3,e,f\"\n4,g,h\n".into())];
-    let (answer, said) = ask(&swallowed, &[sum]);
+    let (answer, said) = run_query(&swallowed, &[sum]);
     let told = said.contains("agency0: ") && said.contains("a stray quotation mark");
     assert!(told, "{answer:?} {said}");
     let letters: [File<'_>; 1] = [("t.csv", "x,y\n1,\"Dear Sir,\n\nyours\"\n2,b\n".into())];
-    assert_eq!(ask(&letters, &[sum]).0.as_deref(), Ok("x\n3\n"));
+    assert_eq!(run_query(&letters, &[sum]).0.as_deref(), Ok("x\n3\n"));
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use tributary_control_plane::models::fairness::repair;
 use tributary_data::{Assets, Dataset};
-use tributary_engine::book::{BudgetLimit, JobCost, ProtectedUnit};
+use tributary_engine::budget_ledger::{BudgetLimit, JobCost, ProtectedUnit};
 use tributary_evidence::replay::Replay;
 use tributary_federation::conditions::Conditions;
 use tributary_federation::rounds::{self, Setup};
@@ -22,18 +22,18 @@ use tributary_job::fairness::{Metric, Verdict};
 use tributary_job::spec::PrivacyMode;
 use tributary_model_files::card::Fairness;
 use tributary_scenario_loader::scenario::Scenario;
-use tributary_training::batch::GROUP;
+use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::{Rows, Trainer, evaluate};
 
 /// The states whose tables are biased.
 const FAULTY: [&str; 2] = ["mo", "ks"];
 
 /// The total privacy budget of each agency's dataset.
-const ACCOUNT: f64 = 4.0;
+const BUDGET: f64 = 4.0;
 
 /// Number of census runs, and the minimum number that must identify both states.
 const RUNS: u64 = 40;
-const FOUND: usize = 34;
+const MIN_DETECTIONS: usize = 34;
 
 /// Number of census runs whose attributions are compared with retraining.
 const RETRAINED: u64 = 5;
@@ -53,19 +53,19 @@ fn run(job: &JobSpec, (data, tables): (&DataDir, &Tables), seed: u64) -> (Replay
     let setup = Setup { job, data, declared: &declared, trainer, seed, conditions };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let replayed = Replay::of(&outcome.evidence.write(folder.path()).unwrap()).unwrap();
-    let found = Fairness::of(&replayed.job, &replayed.state).unwrap();
+    let replayed = Replay::verify(&outcome.evidence.write(folder.path()).unwrap()).unwrap();
+    let found = Fairness::from_state(&replayed.job, &replayed.state).unwrap();
     (replayed, found)
 }
 
 /// Returns the job with the training exclusions that its fairness counts recommend.
 fn repaired(job: &JobSpec, found: &Fairness) -> JobSpec {
-    let file = repair::repaired("income", &toml::to_string(job).unwrap(), found).unwrap();
+    let file = repair::write_repair_job("income", &toml::to_string(job).unwrap(), found).unwrap();
     JobSpec::from_toml(&file).unwrap()
 }
 
 /// Returns whether the biased states are the two whose removal would shrink the gap most.
-fn come_first(found: &Fairness) -> bool {
+fn biased_states_rank_first(found: &Fairness) -> bool {
     let first = &found.attribution.as_ref().unwrap().agencies[..2];
     first.iter().all(|part| FAULTY.contains(&part.agency.as_str()))
 }
@@ -106,10 +106,10 @@ fn check_accuracy_shows_nothing(by_state: &[(&str, f64)]) {
 
 fn check_account(replayed: &Replay) {
     let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
-    let unit = ProtectedUnit::of(spec, plan.main().version).unwrap_or_default();
-    let cost = JobCost::of(plan.privacy.as_ref().unwrap(), unit, 0).unwrap();
+    let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
+    let cost = JobCost::from_privacy(plan.privacy.as_ref().unwrap(), unit, 0).unwrap();
     let account = |epsilon| BudgetLimit::new(epsilon, spec.privacy.delta).unwrap().for_unit(unit);
-    assert!(account(ACCOUNT).holds(&cost) && !account(ACCOUNT / 4.0).holds(&cost));
+    assert!(account(BUDGET).fits_job(&cost) && !account(BUDGET / 4.0).fits_job(&cost));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn the_states_with_the_fault_come_first_and_a_repair_closes_the_gap() {
     let data = scenario.data(folder.path()).unwrap();
     let tables = data.load(&scenario.job.agencies, &scenario.job.data).unwrap();
     let (replayed, found) = run(&scenario.job, (&data, &tables), scenario.seed);
-    assert!(found.verdict() == Some(Verdict::Fail) && come_first(&found), "{found}");
+    assert!(found.verdict() == Some(Verdict::Fail) && biased_states_rank_first(&found), "{found}");
     check_account(&replayed);
     check_accuracy_shows_nothing(&accuracy_by_state(&replayed, &tables));
     // The attribution also shows the cause: the agency has hardly any women with a high income.
@@ -139,7 +139,7 @@ fn gap(replayed: &Replay, tables: &Tables) -> f64 {
     let (mut trainer, released) = (trainer(replayed.job.spec()), replayed.released());
     let (mut sums, mut features) = ([(0.0, 0.0); 2], Vec::new());
     for (_, data) in &tables.silos {
-        for rows in all_rows(data).chunks(GROUP) {
+        for rows in all_rows(data).chunks(SUM_GROUP_ROWS) {
             data.features(rows, &released.normalisation, &mut features);
             let features = Rows::new(&features, data.input_width()).unwrap();
             let found = trainer.predict(&released.parameters, features).unwrap();
@@ -214,7 +214,7 @@ fn on_a_census_noise_hardly_ever_hides_the_states_with_the_fault() {
     let (mut both, mut failed, mut each) = (0, 0, Vec::new());
     for seed in 0..RUNS {
         let (replayed, found) = run(&job, (&data, &tables), seed);
-        both += usize::from(come_first(&found));
+        both += usize::from(biased_states_rank_first(&found));
         failed += usize::from(found.verdict() == Some(Verdict::Fail));
         each.push(figures(&found));
         if seed == 0 {
@@ -229,7 +229,7 @@ fn on_a_census_noise_hardly_ever_hides_the_states_with_the_fault() {
     }
     println!("accuracy and ratio in each run: {each:.3?}");
     println!("of {RUNS} runs {failed} say that the model fails, and {both} have both states first");
-    assert!(both >= FOUND, "{both} of {RUNS}");
+    assert!(both >= MIN_DETECTIONS, "{both} of {RUNS}");
 }
 
 /// The figures of `docs/reference/accuracy.md` about a clip norm that clips a quarter of the gradients.

@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use safetensors::Dtype;
 use safetensors::tensor::TensorView;
 use serde_json::{Value, json};
-use tributary_data::language::byte_pairs::learn;
+use tributary_data::language::byte_pairs::train_tokenizer;
 use tributary_federation::trainers::program_is_built;
 
 const WIDTH: usize = 24;
@@ -20,7 +20,7 @@ const WIDTH: usize = 24;
 fn base(folder: &Path) {
     fs::create_dir(folder).unwrap();
     let words = "kind one two three note is always the same text";
-    let tokenizer = learn(&[words.repeat(3)], 280).unwrap();
+    let tokenizer = train_tokenizer(&[words.repeat(3)], 280).unwrap();
     let tokens = tokenizer.vocabulary as usize;
     let config = json!({ "model_type": "gpt2", "n_embd": WIDTH, "n_head": 2, "n_layer": 2, "n_positions": 32,
                          "vocab_size": tokens });
@@ -73,7 +73,7 @@ fn simulate(folder: &Path, arguments: &[&str]) -> Output {
         .unwrap()
 }
 
-fn told(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
     String::from_utf8(output.stdout.clone()).unwrap()
@@ -105,7 +105,7 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
         fs::write(folder.join("job.toml"), job).unwrap();
         let run = ["run", "scenario.toml", "--out", out, "--no-comparisons", "--progress", "json"];
         let run = simulate(folder, &run);
-        told(&run);
+        output_text(&run);
         // Progress is reported for the final evaluation, and the replay does not repeat it.
         let said = String::from_utf8_lossy(&run.stderr);
         assert!(said.contains("the model after round 20: 24 of 24 test records"), "{said}");
@@ -131,8 +131,10 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
     let config = fs::read(folder.join("plain/adapter_config.json")).unwrap();
     let config: Value = serde_json::from_slice(&config).unwrap();
     assert!(Path::new(config["base_model_name_or_path"].as_str().unwrap()).ends_with("small"));
-    let answer =
-        told(&simulate(folder, &["generate", "plain", "--ask", "kind=two", "--tokens", "12"]));
+    let answer = output_text(&simulate(
+        folder,
+        &["generate", "plain", "--ask", "kind=two", "--tokens", "12"],
+    ));
     let (tuned, base) = answer.split_once("the base alone:").unwrap();
     assert!(tuned.contains("note is always") && !base.contains("always"), "{answer}");
     let refused = simulate(folder, &["generate", "plain"]);
@@ -143,7 +145,7 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
 /// Everything that a command prints.
 fn printed(folder: &Path, arguments: &[&str]) -> String {
     let output = simulate(folder, arguments);
-    told(&output) + &String::from_utf8_lossy(&output.stderr)
+    output_text(&output) + &String::from_utf8_lossy(&output.stderr)
 }
 
 #[test]
@@ -200,7 +202,7 @@ fn conversations_are_drafted_checked_and_tuned() {
     let curve = summary["learning_curve"].as_array().unwrap();
     let loss = |point: &Value| point["test_log_loss"].as_f64().unwrap();
     assert!(loss(curve.last().unwrap()) < 0.9 * loss(&curve[0]), "{curve:?}");
-    let answers = told(&simulate(folder, &["generate", "out", "--question", "kind"]));
+    let answers = output_text(&simulate(folder, &["generate", "out", "--question", "kind"]));
     let (tuned, base) = answers.split_once("the base alone:").unwrap();
     assert_ne!(tuned.trim(), base.trim());
     let card = fs::read_to_string(folder.join("out/model-card.md")).unwrap();
@@ -257,7 +259,7 @@ fn a_network_learns_on_the_weights_of_a_public_file() {
                     test_records = 500\nspread = 1.0\nseed = 7\n";
     fs::write(folder.join("scenario.toml"), scenario).unwrap();
     let arguments = ["run", "scenario.toml", "--out", "out", "--no-comparisons"];
-    told(&simulate(folder, &arguments));
+    output_text(&simulate(folder, &arguments));
     let summary: Value =
         serde_json::from_slice(&fs::read(folder.join("out/summary.json")).unwrap()).unwrap();
     let auc = summary["test_auc"].as_f64().unwrap();

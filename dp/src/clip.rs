@@ -12,11 +12,11 @@ use crate::error::DpError;
 pub(crate) const MAX_TERMS: u64 = 1 << 26;
 
 /// Unit roundoff of f64.
-const UNIT: f64 = f64::EPSILON / 2.0;
+const UNIT_ROUNDOFF: f64 = f64::EPSILON / 2.0;
 
 /// Range in which a sum of squares needs no rescaling: no square overflowed, and the loss from subnormal squares is far
 /// below the slack.
-const PLAIN: std::ops::Range<f64> = 1e-200..1e200;
+const UNSCALED_RANGE: std::ops::Range<f64> = 1e-200..1e200;
 
 /// An upper bound of the L2 norm. NaN if a coordinate is NaN, infinite if one is infinite.
 pub fn norm_upper(values: &[f64]) -> f64 {
@@ -26,7 +26,7 @@ pub fn norm_upper(values: &[f64]) -> f64 {
         #[inline(always)]
         || squared_sum(values),
     );
-    if PLAIN.contains(&plain) {
+    if UNSCALED_RANGE.contains(&plain) {
         return (plain.sqrt() * (1.0 + slack)).next_up();
     }
     let largest =
@@ -116,8 +116,8 @@ pub fn summation_error(terms: u64) -> Result<f64, DpError> {
         return Err(DpError::parameter("max_units_per_node", terms, "between 1 and 2^26"));
     }
     let m = terms as f64;
-    let gamma = m * UNIT / (1.0 - m * UNIT);
-    Ok((2.0 * m * gamma + 8.0 * UNIT) * (1.0 + 8.0 * f64::EPSILON))
+    let gamma = m * UNIT_ROUNDOFF / (1.0 - m * UNIT_ROUNDOFF);
+    Ok((2.0 * m * gamma + 8.0 * UNIT_ROUNDOFF) * (1.0 + 8.0 * f64::EPSILON))
 }
 
 #[cfg(test)]

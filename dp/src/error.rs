@@ -103,7 +103,7 @@ impl DpError {
 }
 
 /// Checks that `value` is finite and in `[low, high]`.
-pub(crate) fn in_range(
+pub(crate) fn check_range(
     name: &'static str,
     value: f64,
     low: f64,

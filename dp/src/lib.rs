@@ -25,20 +25,20 @@ mod rotation;
 mod statement;
 
 pub use accountant::{
-    Epsilon, GaussianLimit, LossMechanism, ORDERS, PLD_LABEL, Price, RdpCurve, SampledNoise,
-    WholeLoss, calibrate, discrete_correction, epsilon, epsilon_for_noise, max_sampling_rate,
+    Epsilon, GaussianLimit, JobLoss, LossMechanism, ORDERS, PLD_LABEL, Price, RdpCurve,
+    SampledNoise, calibrate, discrete_correction, epsilon, epsilon_for_noise, max_sampling_rate,
     max_steps, orders, pld_epsilon, subsampled_gaussian,
 };
 pub use budget::{
-    Accountant, Adversary, CRYPTO_ADVANTAGE, Course, DeltaTerms, Guarantee, JobPrivacy,
-    MASKING_FAILURE, Part, Planned,
+    Accountant, Adversary, CRYPTO_ADVANTAGE, DeltaTerms, Guarantee, JobPrivacy, MASKING_FAILURE,
+    Part, ReleaseSeries, RunningEpsilon,
 };
 pub use clip::{add_clipped, clip_factor, clip_in_place, norm_upper, summation_error};
 pub use error::DpError;
 pub use lanes::{from_lanes, from_narrow_lanes, to_lanes, to_narrow_lanes};
 pub use mechanism::{
     Compact, Encoding, Grid, Mechanism, NoiseScope, Release, ReleaseParameters, discrete_sum_tau,
-    sampled_at_most,
+    sample_size_bound,
 };
 pub use noise::{DiscreteGaussian, PreparedNoise, total_variation_bound};
 pub use poisson::poisson_sample;

@@ -5,10 +5,10 @@
 
 use rand_core::{CryptoRng, RngCore};
 
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Maximum number of units for which a full 64-bit word is drawn per unit.
-const WORDS: usize = 1 << 20;
+const MAX_UNITS_FOR_FULL_WORDS: usize = 1 << 20;
 
 /// Draws a fresh sample from `n` units and returns its indices in ascending order. Each index is included independently
 /// with probability `floor(q 2^64) / 2^64`, hence at most `q`. One 64-bit word is drawn per unit. Above 2^20 units, one
@@ -21,7 +21,7 @@ pub fn poisson_sample<R: RngCore + CryptoRng + ?Sized>(
     q: f64,
     rng: &mut R,
 ) -> Result<Vec<u32>, DpError> {
-    in_range("sampling_rate", q, 0.0, 1.0, "in [0, 1]")?;
+    check_range("sampling_rate", q, 0.0, 1.0, "in [0, 1]")?;
     let Ok(last) = u32::try_from(n.saturating_sub(1)) else {
         return Err(DpError::parameter("units", n, "at most 2^32"));
     };
@@ -33,15 +33,19 @@ pub fn poisson_sample<R: RngCore + CryptoRng + ?Sized>(
     }
     // Multiplying by a power of two is exact; the conversion truncates.
     let threshold = (q * 18_446_744_073_709_551_616.0) as u64;
-    if n > WORDS {
-        return Ok(by_bytes(last, threshold, rng));
+    if n > MAX_UNITS_FOR_FULL_WORDS {
+        return Ok(sample_by_bytes(last, threshold, rng));
     }
     Ok((0..=last).filter(|_| rng.next_u64() < threshold).collect())
 }
 
 /// Samples the same distribution with about an eighth of the random bits. The highest byte usually decides whether a
 /// 64-bit number is below `threshold`.
-fn by_bytes<R: RngCore + CryptoRng + ?Sized>(last: u32, threshold: u64, rng: &mut R) -> Vec<u32> {
+fn sample_by_bytes<R: RngCore + CryptoRng + ?Sized>(
+    last: u32,
+    threshold: u64,
+    rng: &mut R,
+) -> Vec<u32> {
     const REST: u64 = u64::MAX >> 8;
     let (high, low) = ((threshold >> 56) as u8, threshold & REST);
     let mut bytes = [0; 4096];
@@ -75,7 +79,7 @@ mod tests {
 
     #[test]
     fn a_byte_decides_as_a_word_does() {
-        let n = WORDS as u32 * 2 + 5;
+        let n = MAX_UNITS_FOR_FULL_WORDS as u32 * 2 + 5;
         let mut rng = SecretRng::danger_deterministic([5; 32]);
         for q in [1e-5, 0.003_906_25, 0.01, 0.7, 0.999] {
             let sample = poisson_sample(n as usize, q, &mut rng).unwrap();
@@ -84,7 +88,7 @@ mod tests {
             assert!((size - mean).abs() < 6.0 * (mean * (1.0 - q)).sqrt(), "{q}: {size}");
         }
         // The most significant byte is always 0, so the other seven decide.
-        let all = |word, threshold| by_bytes(9999, threshold, &mut Constant(word)).len();
+        let all = |word, threshold| sample_by_bytes(9999, threshold, &mut Constant(word)).len();
         assert_eq!([all(41, 42), all(42, 42), all(0, 0), all(7, 1 << 56)], [10_000, 0, 0, 10_000]);
     }
 

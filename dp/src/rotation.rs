@@ -32,7 +32,7 @@ impl Rotation {
     }
 
     /// Returns the number of coordinates per block.
-    pub fn block(dimension: usize) -> usize {
+    pub fn block_size(dimension: usize) -> usize {
         match dimension.checked_ilog2() {
             None => 0,
             Some(log) => 1 << log.min(MAX_LOG_BLOCK),
@@ -41,33 +41,37 @@ impl Rotation {
 
     /// Rotates the first `len` coordinates of a vector and leaves the others unchanged.
     pub fn forward(&self, vector: &mut [f64]) {
-        for (index, start) in self.starts().enumerate() {
-            let Some(block) = vector.get_mut(start..start + Self::block(self.len)) else { return };
-            self.flip(index, block);
+        for (index, start) in self.block_starts().enumerate() {
+            let Some(block) = vector.get_mut(start..start + Self::block_size(self.len)) else {
+                return;
+            };
+            self.flip_signs(index, block);
             hadamard(block);
         }
     }
 
     /// Undoes [`Rotation::forward`], up to the rounding of f64.
     pub fn inverse(&self, vector: &mut [f64]) {
-        let starts: Vec<usize> = self.starts().collect();
+        let starts: Vec<usize> = self.block_starts().collect();
         for (index, start) in starts.into_iter().enumerate().rev() {
-            let Some(block) = vector.get_mut(start..start + Self::block(self.len)) else { return };
+            let Some(block) = vector.get_mut(start..start + Self::block_size(self.len)) else {
+                return;
+            };
             hadamard(block);
-            self.flip(index, block);
+            self.flip_signs(index, block);
         }
     }
 
     /// Returns the blocks' offsets in the order in which they are rotated.
-    fn starts(&self) -> impl Iterator<Item = usize> + use<> {
-        let block = Self::block(self.len).max(1);
+    fn block_starts(&self) -> impl Iterator<Item = usize> + use<> {
+        let block = Self::block_size(self.len).max(1);
         let whole = self.len / block;
         let rest = (!self.len.is_multiple_of(block)).then(|| self.len - block);
         (0..whole).map(move |i| i * block).chain(rest)
     }
 
     /// Applies a block's random signs, which are AES-256-CTR keystream bits. Each block has its own counter range.
-    fn flip(&self, index: usize, block: &mut [f64]) {
+    fn flip_signs(&self, index: usize, block: &mut [f64]) {
         let mut start = [0; 16];
         start[..8].copy_from_slice(&(index as u64).to_be_bytes());
         let mut stream = Ctr128BE::<Aes256>::new((&self.key).into(), &start.into());
@@ -92,17 +96,17 @@ const TILE: usize = 1 << 12;
 fn hadamard(block: &mut [f64]) {
     let n = block.len();
     for tile in block.chunks_mut(TILE) {
-        levels(tile, 1);
+        butterfly_stages(tile, 1);
     }
     if n > TILE {
-        levels(block, TILE);
+        butterfly_stages(block, TILE);
     }
     let factor = 1.0 / (n as f64).sqrt();
     block.iter_mut().for_each(|v| *v *= factor);
 }
 
 /// Applies the butterfly stages from half-width `first` upwards.
-fn levels(values: &mut [f64], first: usize) {
+fn butterfly_stages(values: &mut [f64], first: usize) {
     let mut half = first;
     while half < values.len() {
         for pair in values.chunks_exact_mut(half * 2) {
@@ -138,7 +142,7 @@ mod tests {
         let v: Vec<f64> = (0..n).map(|i| ((i * 7919) % 101) as f64).collect();
         let (mut a, mut b) = (v.clone(), v);
         hadamard(&mut a);
-        levels(&mut b, 1);
+        butterfly_stages(&mut b, 1);
         let factor = 1.0 / (n as f64).sqrt();
         b.iter_mut().for_each(|x| *x *= factor);
         assert_eq!(a, b);
@@ -153,7 +157,7 @@ mod tests {
                 v[at] = 1.0;
                 Rotation::new(len, [7; 32]).forward(&mut v);
                 let largest = v.iter().fold(0.0_f64, |m, x| m.max(x.abs()));
-                let even = 1.0 / (Rotation::block(len) as f64).sqrt();
+                let even = 1.0 / (Rotation::block_size(len) as f64).sqrt();
                 assert!(largest < 6.0 * even, "{len} {at}: {largest} {even}");
             }
         }
@@ -162,9 +166,9 @@ mod tests {
     #[test]
     fn blocks_have_signs_of_their_own() {
         let mut v = vec![1.0; 4096 * 3];
-        Rotation { len: 4096 * 3, key: [1; 32] }.flip(0, &mut v[..4096]);
-        Rotation { len: 4096 * 3, key: [1; 32] }.flip(1, &mut v[4096..8192]);
-        Rotation { len: 4096 * 3, key: [2; 32] }.flip(0, &mut v[8192..]);
+        Rotation { len: 4096 * 3, key: [1; 32] }.flip_signs(0, &mut v[..4096]);
+        Rotation { len: 4096 * 3, key: [1; 32] }.flip_signs(1, &mut v[4096..8192]);
+        Rotation { len: 4096 * 3, key: [2; 32] }.flip_signs(0, &mut v[8192..]);
         let (a, rest) = v.split_at(4096);
         let (b, c) = rest.split_at(4096);
         for (x, y) in [(a, b), (a, c), (b, c)] {

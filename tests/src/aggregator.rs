@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use crate::binaries::{self, Program};
 use crate::call::Outcome;
-use crate::daemon::Tested;
-use crate::{Job, SOON, eventually};
+use crate::daemon::TestDaemon;
+use crate::{Job, SHORT_TIMEOUT, eventually};
 
 /// An aggregator, running or not.
-pub type Aggregator = Tested<tributary_launcher::Aggregator>;
+pub type Aggregator = TestDaemon<tributary_launcher::Aggregator>;
 
 impl Aggregator {
     /// `aggregator init` below `root`, on a free port.
@@ -42,12 +42,12 @@ impl Aggregator {
 
     /// As `serve`, with variables in its environment.
     pub fn serve_with(&mut self, variables: &[(&str, &str)]) {
-        self.start(variables).wait_for_log("aggregator serves", SOON);
+        self.start(variables).wait_for_log("aggregator serves", SHORT_TIMEOUT);
     }
 
     /// A one-time token for an agency.
     pub fn token(&self, agency: &str) -> String {
-        self.daemon.token(agency).unwrap()
+        self.daemon.create_token(agency).unwrap()
     }
 
     /// Writes a job file and submits it.
@@ -83,8 +83,8 @@ impl Aggregator {
 
     /// Waits until a job has `round` certified rounds.
     pub fn wait_for_round(&self, job: &str, round: u64) {
-        let status = self.wait_until(job, &format!("at round {round}"), SOON, |s| {
-            s["round"].as_u64() >= Some(round) || over(s)
+        let status = self.wait_until(job, &format!("at round {round}"), SHORT_TIMEOUT, |s| {
+            s["round"].as_u64() >= Some(round) || has_ended(s)
         });
         assert_eq!(status["state"], "training", "over too early: {status}");
     }
@@ -92,13 +92,13 @@ impl Aggregator {
     /// Waits until a job has completed or failed.
     pub fn wait_until_over(&self, job: &str) -> Value {
         let start = Instant::now();
-        self.wait_until(job, "over", crate::JOB, |status| {
+        self.wait_until(job, "over", crate::JOB_TIMEOUT, |status| {
             // Each poll starts a process that competes with the job for the processor, so the interval grows over
             // time.
-            if !over(status) {
+            if !has_ended(status) {
                 std::thread::sleep((start.elapsed() / 8).min(Duration::from_millis(300)));
             }
-            over(status)
+            has_ended(status)
         })
     }
 
@@ -118,10 +118,10 @@ impl Aggregator {
 
     /// Checks that a job advances by a few rounds, then cancels it to save time. On a fast machine it may already have
     /// completed.
-    pub fn cut_short(&self, job: &str) {
+    pub fn cancel_after_progress(&self, job: &str) {
         let round = self.status(job)["round"].as_u64().unwrap_or(0);
-        let further = |s: &Value| s["round"].as_u64() >= Some(round + 3) || over(s);
-        let status = self.wait_until(job, "a few rounds further", SOON, further);
+        let further = |s: &Value| s["round"].as_u64() >= Some(round + 3) || has_ended(s);
+        let status = self.wait_until(job, "a few rounds further", SHORT_TIMEOUT, further);
         assert_ne!(status["state"], "failed", "{status}");
         let cancelled = self.call(&["job", "cancel", job]);
         if cancelled.code != Some(0) {
@@ -131,6 +131,6 @@ impl Aggregator {
     }
 }
 
-fn over(status: &Value) -> bool {
+fn has_ended(status: &Value) -> bool {
     status["state"] == "done" || status["state"] == "failed"
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tributary_launcher::command::describe;
 
-use crate::SOON;
+use crate::SHORT_TIMEOUT;
 
 /// How a command ended and what it wrote.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct Outcome {
 /// # Panics
 /// If it cannot start, or does not end by itself soon.
 pub fn call(command: &mut Command) -> Outcome {
-    call_within(command, SOON)
+    call_within(command, SHORT_TIMEOUT)
 }
 
 /// Like [`call`], with a custom timeout.

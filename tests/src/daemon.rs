@@ -7,16 +7,16 @@ use std::process::Command;
 use tributary_launcher::Daemon;
 
 use crate::call::{Outcome, call};
-use crate::{Process, SOON};
+use crate::{Process, SHORT_TIMEOUT};
 
 /// A daemon, running or not.
 #[derive(Debug)]
-pub struct Tested<D> {
+pub struct TestDaemon<D> {
     pub(crate) daemon: D,
     pub(crate) process: Option<Process>,
 }
 
-impl<D: Deref<Target = Daemon>> Tested<D> {
+impl<D: Deref<Target = Daemon>> TestDaemon<D> {
     /// Returns the daemon's data directory.
     pub fn dir(&self) -> &Path {
         self.daemon.dir()
@@ -57,12 +57,12 @@ impl<D: Deref<Target = Daemon>> Tested<D> {
 
     /// Sends SIGTERM and returns the exit code.
     pub fn terminate(&mut self) -> Option<i32> {
-        self.take().terminate(SOON)
+        self.take().terminate(SHORT_TIMEOUT)
     }
 
     /// Waits for the daemon to exit, and returns its exit code and log.
     pub fn wait_for_end(&mut self) -> (Option<i32>, String) {
         let mut process = self.take().0;
-        (process.wait(SOON).unwrap().code(), process.log())
+        (process.wait(SHORT_TIMEOUT).unwrap().code(), process.log())
     }
 }

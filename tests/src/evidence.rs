@@ -9,7 +9,7 @@ use serde_json::Value;
 use tributary_coordinator::record::{
     AbortEntry, AgencyEntry, KIND_ABORT, KIND_AGENCY, KIND_END, KIND_ROUND, RoundEntry,
 };
-use tributary_job::{Job, ModelState, Origin, Summands};
+use tributary_job::{Job, ModelState, Predecessor, Summands};
 use tributary_ledger::{Entry, verify_lines};
 use tributary_secagg::{ResultQc, VectorKind, vector_root};
 
@@ -45,7 +45,7 @@ impl Evidence {
             .expect("the record's chain and signatures hold");
         let rounds: Vec<RoundEntry> = bodies(&entries, KIND_ROUND);
         let first = first_state(folder, &job);
-        let state = replayed(folder, &job, &rounds, first.clone());
+        let state = replay_rounds(folder, &job, &rounds, first.clone());
         let agencies = bodies(&entries, KIND_AGENCY);
         Self { job, entries, rounds, agencies, first, state }
     }
@@ -87,14 +87,20 @@ fn first_state(folder: &Path, job: &Job) -> ModelState {
     let start = job.manifest().start.is_some().then(|| {
         let [other, state, certificate] = ["manifest.json", "state.bin", "certificate.bin"]
             .map(|name| fs::read(folder.join("start").join(name)).expect("a file of the start"));
-        let origin = Origin::of(job.manifest(), &other, &certificate).expect("a job that fits");
+        let origin =
+            Predecessor::verify(job.manifest(), &other, &certificate).expect("a job that fits");
         origin.model(&state).expect("its certified state")
     });
     job.first_state(start).expect("a state to begin with")
 }
 
 /// Computes every state from the sums and checks it against the certificates.
-fn replayed(folder: &Path, job: &Job, rounds: &[RoundEntry], mut state: ModelState) -> ModelState {
+fn replay_rounds(
+    folder: &Path,
+    job: &Job,
+    rounds: &[RoundEntry],
+    mut state: ModelState,
+) -> ModelState {
     for (number, entry) in rounds.iter().enumerate() {
         assert_eq!(entry.round as usize, number, "rounds are certified in order");
         let qc = certificate(job, entry);

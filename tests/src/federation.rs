@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use tributary_launcher::command::log_tail;
-use tributary_launcher::least_survivors;
+use tributary_launcher::min_allowed_survivors;
 
 use crate::table::table;
 use crate::{Aggregator, Evidence, Job, Node};
@@ -56,7 +56,7 @@ impl Federation {
                 scope.spawn(move || {
                     node.enrol(aggregator);
                     // A policy must require at least three survivors.
-                    node.write_policy(&["toy"], least_survivors(agencies.len()).max(3));
+                    node.write_policy(&["toy"], min_allowed_survivors(agencies.len()).max(3));
                     node.add_dataset("toy", &table(seed as u64, RECORDS), &[]);
                 });
             }

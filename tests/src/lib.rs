@@ -32,10 +32,10 @@ pub use process::{Process, memory, processor_time};
 pub use tributary_launcher::{Job, table};
 
 /// Timeout for operations that should be immediate, with a margin for a busy machine.
-pub const SOON: Duration = Duration::from_secs(60);
+pub const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for a whole job.
-pub const JOB: Duration = Duration::from_secs(240);
+pub const JOB_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The repository's root folder.
 pub fn root() -> PathBuf {
@@ -51,13 +51,13 @@ pub fn root() -> PathBuf {
 pub fn eventually<T, E: std::fmt::Display>(
     what: &str,
     within: Duration,
-    mut look: impl FnMut() -> Result<T, E>,
+    mut poll: impl FnMut() -> Result<T, E>,
 ) -> T {
     let deadline = Instant::now() + within;
     loop {
-        match look() {
+        match poll() {
             Ok(found) => return found,
-            Err(stands) => assert!(Instant::now() < deadline, "not in time: {what}; but {stands}"),
+            Err(state) => assert!(Instant::now() < deadline, "not in time: {what}; but {state}"),
         }
         std::thread::sleep(Duration::from_millis(50));
     }

@@ -10,15 +10,15 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 /// Maximum number of bytes forwarded at a time.
-const PIECE: usize = 8 * 1024;
+const CHUNK_BYTES: usize = 8 * 1024;
 /// Maximum number of chunks in flight in each direction.
 const IN_FLIGHT: usize = 16;
 /// Polling interval while the relay is stalled.
-const NAP: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The relay. Dropping it cuts every connection.
 #[derive(Debug)]
-pub struct LossyLine {
+pub struct LossyRelay {
     address: SocketAddr,
     state: Arc<State>,
 }
@@ -31,13 +31,13 @@ struct State {
     silent: AtomicBool,
     closed: AtomicBool,
     /// Bytes that may still pass towards the aggregator before all connections are cut. `u64::MAX` means no limit.
-    fuse: AtomicU64,
+    bytes_until_cut: AtomicU64,
     up: AtomicU64,
     connections: AtomicU32,
     open: Mutex<Vec<TcpStream>>,
     /// Requirements for `CONNECT` requests, or `None` for a plain relay.
     proxy: Option<ProxyRule>,
-    asked: Mutex<Vec<String>>,
+    proxy_requests: Mutex<Vec<String>>,
 }
 
 /// The requirements of the mock HTTP proxy.
@@ -47,7 +47,7 @@ pub struct ProxyRule {
     pub authorization: Option<String>,
 }
 
-impl LossyLine {
+impl LossyRelay {
     /// Starts a relay to `to`, initially without faults.
     ///
     /// # Panics
@@ -68,7 +68,7 @@ impl LossyLine {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("an address");
         let fuse = AtomicU64::new(u64::MAX);
-        let state = Arc::new(State { fuse, proxy, ..State::default() });
+        let state = Arc::new(State { bytes_until_cut: fuse, proxy, ..State::default() });
         let shared = state.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -109,7 +109,7 @@ impl LossyLine {
 
     /// Cuts every connection after `bytes` more bytes towards the aggregator.
     pub fn cut_after(&self, bytes: u64) {
-        self.state.fuse.store(bytes, Ordering::SeqCst);
+        self.state.bytes_until_cut.store(bytes, Ordering::SeqCst);
     }
 
     /// Cuts every connection now.
@@ -128,12 +128,12 @@ impl LossyLine {
     }
 
     /// First lines of the requests to the proxy.
-    pub fn asked(&self) -> Vec<String> {
-        self.state.asked.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn proxy_requests(&self) -> Vec<String> {
+        self.state.proxy_requests.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl Drop for LossyLine {
+impl Drop for LossyRelay {
     fn drop(&mut self) {
         self.state.closed.store(true, Ordering::Relaxed);
         self.state.cut();
@@ -179,7 +179,7 @@ impl State {
                 self.deliver(arriving, to, upwards);
                 let _ = again.shutdown(Shutdown::Both);
             });
-            let mut piece = vec![0; PIECE];
+            let mut piece = vec![0; CHUNK_BYTES];
             while let Ok(length @ 1..) = from.read(&mut piece) {
                 let delay = Duration::from_millis(self.delay_millis.load(Ordering::Relaxed));
                 if line.send((Instant::now() + delay, piece[..length].to_vec())).is_err() {
@@ -200,20 +200,20 @@ impl State {
                 std::thread::sleep(Duration::from_secs_f64(length as f64 / rate as f64));
             }
             while self.silent.load(Ordering::Relaxed) {
-                std::thread::sleep(NAP);
+                std::thread::sleep(POLL_INTERVAL);
             }
             let mut data = piece.as_slice();
             if upwards {
                 self.up.fetch_add(length as u64, Ordering::Relaxed);
-                let fuse = self.fuse.load(Ordering::SeqCst);
+                let fuse = self.bytes_until_cut.load(Ordering::SeqCst);
                 if fuse != u64::MAX {
                     let left = fuse.saturating_sub(length as u64);
-                    self.fuse.store(left, Ordering::SeqCst);
+                    self.bytes_until_cut.store(left, Ordering::SeqCst);
                     if left == 0 {
                         // Cut at the exact byte, regardless of frame boundaries.
                         data = &data[..(fuse as usize).min(length)];
                         let _ = to.write_all(data);
-                        self.fuse.store(u64::MAX, Ordering::SeqCst);
+                        self.bytes_until_cut.store(u64::MAX, Ordering::SeqCst);
                         self.cut();
                         return;
                     }
@@ -236,7 +236,7 @@ impl State {
         }
         let head = String::from_utf8_lossy(&head).into_owned();
         let first = head.lines().next()?.to_owned();
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner).push(first.clone());
+        self.proxy_requests.lock().unwrap_or_else(PoisonError::into_inner).push(first.clone());
         let wanted = rule.authorization.as_ref().map(|a| format!("Proxy-Authorization: {a}"));
         if wanted.is_some_and(|line| !head.lines().any(|l| l == line)) {
             let refusal = "HTTP/1.1 407 Proxy Authentication Required\r\n\r\n";
@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn a_line_passes_bytes_and_breaks_where_it_is_told_to() {
         let echo = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let line = LossyLine::to(echo.local_addr().unwrap());
+        let line = LossyRelay::to(echo.local_addr().unwrap());
         std::thread::spawn(move || {
             for stream in echo.incoming().flatten() {
                 std::thread::spawn(move || {

@@ -9,11 +9,11 @@ use tributary_ledger::Entry;
 
 use crate::binaries::{self, Program};
 use crate::call::{Outcome, call};
-use crate::daemon::Tested;
-use crate::{Aggregator, SOON, eventually};
+use crate::daemon::TestDaemon;
+use crate::{Aggregator, SHORT_TIMEOUT, eventually};
 
 /// A node, running or not.
-pub type Node = Tested<tributary_launcher::Node>;
+pub type Node = TestDaemon<tributary_launcher::Node>;
 
 impl Node {
     /// A node that is not set up yet; its data directory will lie below `root`.
@@ -39,17 +39,17 @@ impl Node {
     /// Enrols with a fresh token, and sets short pauses between attempts to connect.
     pub fn enrol(&self, aggregator: &Aggregator) {
         self.daemon.enrol(&aggregator.url(), &aggregator.token(self.agency())).unwrap();
-        self.daemon.hurry().unwrap();
+        self.daemon.shorten_backoff().unwrap();
     }
 
     /// Writes the sample policy for these datasets and this minimum number of survivors, with no yearly limit. It
-    /// requires no approval and trusts the aggregator's roster; see [`Node::ask_for_approval`] and [`Node::pin`].
+    /// requires no approval and trusts the aggregator's roster; see [`Node::require_approval`] and [`Node::pin`].
     pub fn write_policy(&self, datasets: &[&str], min_survivors: usize) {
-        self.daemon.allow(datasets, min_survivors).unwrap();
+        self.daemon.write_permissive_policy(datasets, min_survivors).unwrap();
     }
 
     /// Lets every job wait for the data steward `jane`, and registers her; returns her key file.
-    pub fn ask_for_approval(&self) -> PathBuf {
+    pub fn require_approval(&self) -> PathBuf {
         self.edit("policy.toml", |t| t.replace("required = false", "required = true"));
         let key = self.dir().with_extension("steward");
         let file = key.to_str().expect("a path in UTF-8");
@@ -65,7 +65,7 @@ impl Node {
 
     /// Waits until a job waits here for an approval; returns its hash.
     pub fn wait_for_request(&self) -> String {
-        eventually(&format!("a job waits at {}", self.agency()), SOON, || {
+        eventually(&format!("a job waits at {}", self.agency()), SHORT_TIMEOUT, || {
             let all = self.daemon.json(&["requests", "list"]).unwrap();
             let waits = |r: &&Value| r["state"] == "waits";
             let request = all.as_array().into_iter().flatten().find(waits);
@@ -118,7 +118,7 @@ impl Node {
 
     /// Waits until its session is open.
     pub fn wait_for_session(&mut self) {
-        self.process().wait_for_log("session with the aggregator is open", SOON);
+        self.process().wait_for_log("session with the aggregator is open", SHORT_TIMEOUT);
     }
 
     /// `agency-node budget show --json` for one dataset.
@@ -129,15 +129,15 @@ impl Node {
     /// Like [`Node::budget`], but waits until no reservation remains. A node learns of a job's end shortly after the
     /// aggregator records it.
     pub fn settled_budget(&self, dataset: &str) -> Value {
-        eventually(&format!("{} holds nothing back", self.agency()), SOON, || {
+        eventually(&format!("{} holds nothing back", self.agency()), SHORT_TIMEOUT, || {
             let budget = self.budget(dataset);
             if budget["spent"] == budget["committed"] { Ok(budget) } else { Err(budget) }
         })
     }
 
     /// Runs `budget verify` and returns the entries of the budget ledger.
-    pub fn book(&self) -> Vec<Entry> {
-        entries(&self.daemon.book().unwrap())
+    pub fn ledger_entries(&self) -> Vec<Entry> {
+        entries(&self.daemon.export_budget_ledger().unwrap())
     }
 
     /// Job, round and attempt of every charge in the budget ledger, in order.
@@ -147,7 +147,7 @@ impl Node {
             let job = charge["job"].as_str()?.to_owned();
             Some((job, charge["round"].as_u64()?, charge["attempt"].as_u64()?))
         };
-        let charged = self.book().into_iter().filter(|e| e.kind == "budget-charged");
+        let charged = self.ledger_entries().into_iter().filter(|e| e.kind == "budget-charged");
         charged.map(|e| charge(&e).expect("a charge")).collect()
     }
 }

@@ -38,16 +38,16 @@ impl Process {
         self.0.wait_until(&what, within, |process| process.log().contains(words)).unwrap();
     }
 
-    /// Waits until the log contains `words` after a byte offset from [`Self::heard`].
+    /// Waits until the log contains `words` after a byte offset from [`Self::log_len`].
     #[track_caller]
-    pub fn wait_for_more_log(&mut self, heard: usize, words: &str, within: Duration) {
+    pub fn wait_for_more_log(&mut self, offset: usize, words: &str, within: Duration) {
         let what = format!("say {words:?} once more");
-        let says = |log: &str| log.get(heard..).is_some_and(|more| more.contains(words));
+        let says = |log: &str| log.get(offset..).is_some_and(|more| more.contains(words));
         self.0.wait_until(&what, within, |process| says(&process.log())).unwrap();
     }
 
     /// Returns the current length of the log in bytes.
-    pub fn heard(&self) -> usize {
+    pub fn log_len(&self) -> usize {
         self.0.log().len()
     }
 

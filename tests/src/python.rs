@@ -12,7 +12,7 @@ use std::process::Command;
 ///
 /// # Panics
 /// If there is none and one is required.
-pub fn with(module: &str, requirements: &str, temporary: &Path) -> Option<PathBuf> {
+pub fn interpreter_with(module: &str, requirements: &str, temporary: &Path) -> Option<PathBuf> {
     match find(module, requirements, temporary) {
         Ok(path) => Some(path),
         Err(why) => {
@@ -42,12 +42,12 @@ pub fn environment(home: &Path) -> Result<Command, String> {
     // Unpacking a separate pip takes seconds. Since 22.3, the system's pip can install into another environment.
     let (system, own) = (Path::new("python3"), interpreter(home));
     let help = pip(system).arg("--help").output().map_err(|error| format!("python3: {error}"))?;
-    let is_lent = String::from_utf8_lossy(&help.stdout).contains("--python ");
+    let uses_system_pip = String::from_utf8_lossy(&help.stdout).contains("--python ");
     let mut venv = Command::new(system);
-    venv.args(["-m", "venv"]).args(is_lent.then_some("--without-pip")).arg(home);
+    venv.args(["-m", "venv"]).args(uses_system_pip.then_some("--without-pip")).arg(home);
     succeeds(&mut venv, "python3 makes no virtual environment")?;
-    let mut install = pip(if is_lent { system } else { &own });
-    if is_lent {
+    let mut install = pip(if uses_system_pip { system } else { &own });
+    if uses_system_pip {
         install.arg("--python").arg(&own);
     }
     // Compiling all modules takes longer than most tests, which import few of them.
@@ -61,7 +61,7 @@ fn interpreter(home: &Path) -> PathBuf {
 
 fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, String> {
     let system = PathBuf::from("python3");
-    if has(&system, module) {
+    if can_import(&system, module) {
         return Ok(system);
     }
     fs::create_dir_all(temporary).map_err(|error| error.to_string())?;
@@ -71,18 +71,18 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
     lock.lock().map_err(|error| error.to_string())?;
     let home = temporary.join(format!("{requirements}.venv"));
     let own = interpreter(&home);
-    if !has(&own, module) {
+    if !can_import(&own, module) {
         let mut install = environment(&home)?;
         install.arg("-r").arg(folder().join("requirements").join(requirements));
         succeeds(&mut install, "pip does not install the library")?;
-        if !has(&own, module) {
+        if !can_import(&own, module) {
             return Err(format!("{requirements} is installed, and {module} cannot be imported"));
         }
     }
     Ok(own)
 }
 
-fn has(python: &Path, module: &str) -> bool {
+fn can_import(python: &Path, module: &str) -> bool {
     succeeds(Command::new(python).args(["-c", &format!("import {module}")]), "").is_ok()
 }
 

@@ -9,11 +9,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tributary_transport::{ClientOptions, NodeCredentials, connect, federation_client};
-use tributary_wire::session::{BookMark, Dataset, FromNode, Hello, Refused, ToNode};
+use tributary_wire::session::{Dataset, FromNode, Hello, LedgerMark, Refused, ToNode};
 use tributary_wire::v1::{NodeFrame, ServerFrame};
 use tributary_wire::{DatasetName, PROTOCOL_VERSION, Text};
 
-use crate::SOON;
+use crate::SHORT_TIMEOUT;
 
 /// An open session.
 pub struct RawSession {
@@ -51,7 +51,7 @@ pub fn hello(protocol_version: u32) -> Hello {
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
         // Longer than any ledger that the aggregator has seen, so it does not count as rolled back.
-        book: Some(BookMark { entries: 1_000_000, mark: [1; 32] }),
+        ledger: Some(LedgerMark { entries: 1_000_000, mark: [1; 32] }),
     }
 }
 
@@ -97,7 +97,7 @@ impl RawSession {
     /// # Panics
     /// If a frame breaks the format.
     pub fn receive(&mut self) -> Received {
-        self.receive_within(SOON)
+        self.receive_within(SHORT_TIMEOUT)
     }
 
     /// Like [`RawSession::receive`], with a custom timeout.

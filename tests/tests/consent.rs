@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 use tributary_tests::call::expect_words;
-use tributary_tests::{Federation, Node, SOON, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
@@ -31,7 +31,7 @@ fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let peers = fingerprints(&federation);
     federation.nodes.iter().for_each(|node| node.pin(&peers));
-    let key = federation.node("south").ask_for_approval();
+    let key = federation.node("south").require_approval();
     let key = key.to_str().unwrap().to_owned();
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(4));
@@ -39,7 +39,7 @@ fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
     // The aggregator knows who has yet to approve, and waits.
     let hash = federation.node("south").wait_for_request();
     let waits = |s: &Value| s.to_string().contains("south (not-approved)");
-    federation.aggregator.wait_until(&job, "waiting for south", SOON, waits);
+    federation.aggregator.wait_until(&job, "waiting for south", SHORT_TIMEOUT, waits);
     let south = federation.node("south");
     let page = south.call(&["requests", "show", &hash[..12]]).ok();
     let words = [
@@ -96,7 +96,7 @@ fn check_end_while_away(federation: &mut Federation) {
     federation.aggregator.wait_until_failed(&job);
     let south = federation.node("south");
     south.serve();
-    eventually("the request is closed", SOON, || {
+    eventually("the request is closed", SHORT_TIMEOUT, || {
         let open = south.call(&["requests", "list"]).ok();
         if open.contains("no job waits") { Ok(()) } else { Err(open) }
     });
@@ -171,7 +171,7 @@ fn check_tampering(federation: &Federation) {
 #[test]
 fn a_revocation_ends_the_job_at_that_agency_before_it_pays_again() {
     let mut federation = Federation::enrolled(&["north", "east", "south", "west", "isle"]);
-    let key = federation.node("west").ask_for_approval();
+    let key = federation.node("west").require_approval();
     let key = key.to_str().unwrap().to_owned();
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(120));
@@ -181,13 +181,13 @@ fn a_revocation_ends_the_job_at_that_agency_before_it_pays_again() {
     federation.aggregator.wait_for_round(&job, 3);
     let west = federation.node("west");
     west.call(&["requests", "revoke", &hash, "--reason", "a person withdrew"]).ok();
-    west.process().wait_for_log("is over: ended here: approval revoked", SOON);
+    west.process().wait_for_log("is over: ended here: approval revoked", SHORT_TIMEOUT);
     let charges = west.charges().len();
     assert!(charges < 120);
     // The other agencies continue. The job log names the agency that withdrew, but not its reason.
     let without = |s: &Value| !s["survivors_last"].to_string().contains("west");
-    federation.aggregator.wait_until(&job, "without west", SOON, without);
-    federation.aggregator.cut_short(&job);
+    federation.aggregator.wait_until(&job, "without west", SHORT_TIMEOUT, without);
+    federation.aggregator.cancel_after_progress(&job);
     assert_eq!(federation.node("west").charges().len(), charges, "it paid after the revocation");
     let record = fs::read_to_string(federation.export(&job).join("rounds.jsonl")).unwrap();
     assert!(record.contains("approval-refused") && !record.contains("withdrew"), "{record}");
@@ -213,7 +213,7 @@ fn an_agency_that_nobody_knows_finds_no_place_in_a_roster() {
     assert_eq!(reason, "south refuses the job: policy-roster", "a code and no word more");
     let south = federation.node("south");
     expect_words("status", &south.call(&["status"]).ok(), &["policy-roster", "east", east]);
-    south.process().wait_for_log(east, SOON);
+    south.process().wait_for_log(east, SHORT_TIMEOUT);
 
     // The operator verifies east's fingerprint and pins it while the daemon runs. The next job then runs.
     south.call(&["peers", "add", "east", "0000-0000"]).refused(&["not a fingerprint"]);

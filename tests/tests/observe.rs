@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tributary_tests::{Federation, Node, SOON, python};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, python};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
@@ -25,7 +25,7 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> (String, String) {
 }
 
 fn until(address: SocketAddr, path: &str, what: &str, wanted: impl Fn(&(String, String)) -> bool) {
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + SHORT_TIMEOUT;
     loop {
         let page = get(address, path);
         if wanted(&page) {
@@ -42,7 +42,7 @@ pub(crate) fn free() -> SocketAddr {
 }
 
 /// A federation whose aggregator and first node have a listener for metrics each.
-fn watched() -> (Federation, SocketAddr, SocketAddr) {
+fn monitored_federation() -> (Federation, SocketAddr, SocketAddr) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let (central, local) = (free(), free());
     assert_eq!(federation.aggregator.terminate(), Some(0));
@@ -59,7 +59,7 @@ fn watched() -> (Federation, SocketAddr, SocketAddr) {
 
 #[test]
 fn metrics_health_and_readiness_follow_a_job() {
-    let (mut federation, central, local) = watched();
+    let (mut federation, central, local) = monitored_federation();
     assert!(get(central, "/healthz").0.contains("200"));
     until(central, "/readyz", "ready", |(status, _)| status.contains("200"));
     federation.serve_nodes();
@@ -91,7 +91,7 @@ fn metrics_health_and_readiness_follow_a_job() {
 
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let module = "prometheus_client.openmetrics.parser";
-    if let Some(python) = python::with(module, "metrics.txt", temporary) {
+    if let Some(python) = python::interpreter_with(module, "metrics.txt", temporary) {
         for (text, least) in [(&text, 40), (&node, 20)] {
             let samples = parse(&python, text).unwrap_or_else(|e| panic!("{e}\n{text}"));
             assert!(samples.as_array().unwrap().len() >= least, "{samples}");
@@ -137,7 +137,7 @@ fn parse(python: &Path, text: &str) -> Result<Value, String> {
 
 #[test]
 fn logs_and_metrics_hold_no_records_and_no_secrets() {
-    let (mut federation, central, local) = watched();
+    let (mut federation, central, local) = monitored_federation();
     // One cell with a unique value, and one that is not a number.
     let table = format!(
         "{}1.23456789,0.5,red,1\nzebra-7731,0.1,blue,0\n",
@@ -168,7 +168,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     odd.agencies = vec!["north".into(), "east".into(), "south".into()];
     let waiting = federation.aggregator.submit(&odd);
     let named = |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("east, south"));
-    federation.aggregator.wait_until(&waiting, "waiting", SOON, named);
+    federation.aggregator.wait_until(&waiting, "waiting", SHORT_TIMEOUT, named);
     // A job that is queued behind a waiting job still runs.
     let behind = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&behind);
@@ -180,7 +180,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     said.push(get(local, "/metrics").1);
     said.push(federation.nodes[0].call(&["status", "--json"]).ok());
     let dir = federation.nodes[0].dir().to_owned();
-    assert_eq!(loud.terminate(SOON), Some(0));
+    assert_eq!(loud.terminate(SHORT_TIMEOUT), Some(0));
     let read = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap();
     let key = read("signing-key.hex").trim().to_owned();
     let pem: String = read("key.pem").lines().filter(|l| !l.starts_with('-')).collect();
@@ -211,7 +211,10 @@ fn status_and_health_follow_daemon_session_and_files() {
     federation.serve_nodes();
     let node = &federation.nodes[0];
     let status = node.call(&["status"]).ok();
-    assert!(status.contains("the daemon is running; session with the aggregator since 20"), "{status}");
+    assert!(
+        status.contains("the daemon is running; session with the aggregator since 20"),
+        "{status}"
+    );
     assert_eq!(node.call(&["health"]).ok(), "", "quiet");
     std::fs::rename(node.dir().join("toy.csv"), node.dir().join("elsewhere.csv")).unwrap();
     let status: Value = serde_json::from_str(&node.call(&["status", "--json"]).ok()).unwrap();
@@ -220,7 +223,7 @@ fn status_and_health_follow_daemon_session_and_files() {
     assert!(problem.contains("toy.csv cannot be read"), "{problem}");
 
     federation.aggregator.kill();
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + SHORT_TIMEOUT;
     while node.call(&["health"]).code == Some(0) {
         assert!(Instant::now() < deadline, "healthy without an aggregator");
         std::thread::sleep(Duration::from_millis(50));
@@ -231,11 +234,11 @@ fn status_and_health_follow_daemon_session_and_files() {
 
 #[test]
 fn a_job_that_waits_for_a_steward_is_counted_and_the_operators_program_is_called_once() {
-    let (mut federation, _, local) = watched();
+    let (mut federation, _, local) = monitored_federation();
     let called = federation.root().join("called");
     let file = called.to_str().unwrap().to_owned();
     let north = &federation.nodes[0];
-    let key = north.ask_for_approval();
+    let key = north.require_approval();
     let script = "echo \\\"$TRIBUTARY_JOB $TRIBUTARY_JOB_NAME\\\" >> \\\"$0\\\"";
     let line = format!("on_request = [\"/bin/sh\", \"-c\", \"{script}\", \"{file}\"]\n");
     north.edit("node.toml", |t| format!("{line}{t}"));
@@ -251,17 +254,17 @@ fn a_job_that_waits_for_a_steward_is_counted_and_the_operators_program_is_called
     let named = format!("toy ({})", &hash[..12]);
     assert!(status.contains(&named), "{status}");
     assert!(status.contains("waits: not-approved: waits for jane"), "{status}");
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + SHORT_TIMEOUT;
     while !called.exists() {
         assert!(Instant::now() < deadline, "nobody is called");
         std::thread::sleep(Duration::from_millis(50));
     }
 
     // The job is offered again after the daemon restarts, but the hook does not run a second time.
-    federation.nodes[0].process().wait_for_log("on_request: /bin/sh was run", SOON);
+    federation.nodes[0].process().wait_for_log("on_request: /bin/sh was run", SHORT_TIMEOUT);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
     federation.nodes[0].serve();
-    federation.nodes[0].process().wait_for_log("toy waits: not-approved", SOON);
+    federation.nodes[0].process().wait_for_log("toy waits: not-approved", SHORT_TIMEOUT);
     let key = key.to_str().unwrap();
     let approve = ["requests", "approve", hash.as_str(), "--key", key, "--expires", "1d"];
     federation.nodes[0].call(&approve).ok();
@@ -278,10 +281,13 @@ fn a_retired_dataset_gets_no_new_job_until_that_is_taken_back() {
     let budget = north.budget("toy");
     north.call(&["dataset", "retire", "--name", "toy"]).ok();
     assert!(north.call(&["dataset", "list"]).ok().contains("retired since 20"));
-    north.process().wait_for_log("reconnecting: the offered datasets or their cards have changed", SOON);
+    north.process().wait_for_log(
+        "reconnecting: the offered datasets or their cards have changed",
+        SHORT_TIMEOUT,
+    );
     let job = federation.aggregator.submit(&federation.job(2));
     let named = |s: &Value| s["reason"].as_str().is_some_and(|r| r.contains("dataset toy: north"));
-    federation.aggregator.wait_until(&job, "waiting for north", SOON, named);
+    federation.aggregator.wait_until(&job, "waiting for north", SHORT_TIMEOUT, named);
     let north = &federation.nodes[0];
     assert_eq!(north.budget("toy"), budget, "it stays");
     north.call(&["dataset", "retire", "--name", "toy", "--undo"]).ok();

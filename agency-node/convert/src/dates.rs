@@ -1,7 +1,7 @@
 //! Dates and times of SAS, Stata and SPSS. They are stored as numbers, and only the display format determines the unit.
 
 use tributary_data::source::signature::StatisticalFormat;
-use tributary_value::calendar::{Civil, DAY};
+use tributary_value::calendar::{CivilDate, SECONDS_PER_DAY};
 
 use crate::cells::{Cells, Type};
 
@@ -11,7 +11,7 @@ const ORIGIN_1960: i64 = -3653;
 /// 1582-10-14, the origin of SPSS.
 const ORIGIN_SPSS: i64 = -141_428;
 
-const MILLIS_PER_DAY: i64 = DAY * 1000;
+const MILLIS_PER_DAY: i64 = SECONDS_PER_DAY * 1000;
 
 /// The days from 0001-01-01 to 9999-12-31.
 const VALID_DAYS: std::ops::RangeInclusive<i64> = -719_162..=2_932_896;
@@ -69,7 +69,7 @@ impl Temporal {
                 }
             }
             _ if is_in("DATE ADATE EDATE JDATE SDATE QYR MOYR WKYR", &name) => {
-                Some(Self::Date { origin: ORIGIN_SPSS, per_day: DAY })
+                Some(Self::Date { origin: ORIGIN_SPSS, per_day: SECONDS_PER_DAY })
             }
             _ if is_in("DATETIME YMDHMS", &name) => {
                 Some(Self::Timestamp { origin: ORIGIN_SPSS, millis: 1000 })
@@ -149,13 +149,13 @@ fn first_day(period: i32, per_year: i64) -> Option<i64> {
     let (year, within) = (1960 + period.div_euclid(per_year), period.rem_euclid(per_year));
     let (month, days) =
         if per_year == 52 { (1, 7 * within) } else { (1 + within * 12 / per_year, 0) };
-    Some(Civil { year, month: month as u32, day: 1 }.days()? + days)
+    Some(CivilDate { year, month: month as u32, day: 1 }.days()? + days)
 }
 
 /// A leap second itself becomes the second before it.
 fn without_leap_seconds(millis: i64) -> i64 {
     AFTER_LEAP_SECONDS.iter().fold(millis, |millis, &(year, month)| {
-        let midnight = Civil { year, month, day: 1 }.days().map(|days| days * MILLIS_PER_DAY);
+        let midnight = CivilDate { year, month, day: 1 }.days().map(|days| days * MILLIS_PER_DAY);
         if midnight.is_some_and(|midnight| millis >= midnight) { millis - 1000 } else { millis }
     })
 }
@@ -192,7 +192,7 @@ mod tests {
             (Stata, "%tC", 1_893_456_027_000.0, "2020-01-01T00:00:00"),
         ] {
             let millis = Temporal::from_format(file, format).unwrap().millis(number).unwrap();
-            assert_eq!(Moment::of_seconds(millis / 1000).to_string(), expected, "{format}");
+            assert_eq!(Moment::from_seconds(millis / 1000).to_string(), expected, "{format}");
         }
         for (file, format) in
             [(Sas, "BEST12"), (Sas, "DAYFMT"), (Spss, "F8.2"), (Stata, "%ty"), (Stata, "%9.0g")]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 use tributary_data::DataError;
 use tributary_data::source::signature::StatisticalFormat;
-use tributary_data::source::{Container, Part, table_name, unpacked};
+use tributary_data::source::{Container, Part, open_unpacked, table_name};
 
 use crate::{ConvertError, Options, temporary_beside};
 
@@ -24,22 +24,22 @@ impl Input {
     pub(crate) fn open(options: &Options, out: &Path) -> Result<Self, ConvertError> {
         let path = &options.file;
         let refused = |error: DataError| match error {
-            DataError::Io { source, .. } => ConvertError::about(path, source),
-            error => ConvertError::about(path, error),
+            DataError::Io { source, .. } => ConvertError::for_path(path, source),
+            error => ConvertError::for_path(path, error),
         };
         let part = Part { member: options.member.clone(), ..Part::default() };
-        let mut file = unpacked(path, &part).map_err(refused)?;
+        let mut file = open_unpacked(path, &part).map_err(refused)?;
         let format = StatisticalFormat::from_signature(&file.start).ok_or_else(|| {
             let problem = match tributary_data::source::signature::foreign_format(&file.start) {
                 Some(other) if other.contains("SAS") || other.contains("SPSS") => format!("it is {other}"),
                 _ => "it is not a file of SAS, Stata or SPSS. CSV, Excel, JSON lines and Parquet need no conversion".into(),
             };
-            ConvertError::about(path, problem)
+            ConvertError::for_path(path, problem)
         })?;
         let mut copy = None;
         if Container::detect(path).map_err(refused)? != Container::Plain {
             let temporary = copy.insert(temporary_beside(out)?);
-            io::copy(&mut file.bytes, temporary).map_err(|e| ConvertError::about(path, e))?;
+            io::copy(&mut file.bytes, temporary).map_err(|e| ConvertError::for_path(path, e))?;
         }
         Ok(Self { format, catalog: catalog(options, format)?, original: path.clone(), copy })
     }
@@ -55,10 +55,10 @@ fn catalog(options: &Options, format: StatisticalFormat) -> Result<Option<PathBu
     let is_sas = matches!(format, StatisticalFormat::SasDataSet | StatisticalFormat::SasTransport);
     match &options.catalog {
         Some(named) if !is_sas => {
-            Err(ConvertError::about(named, "only files of SAS have a catalog"))
+            Err(ConvertError::for_path(named, "only files of SAS have a catalog"))
         }
         Some(named) if !named.is_file() => {
-            Err(ConvertError::about(named, "there is no such catalog"))
+            Err(ConvertError::for_path(named, "there is no such catalog"))
         }
         Some(named) => Ok(Some(named.clone())),
         None if !is_sas || options.no_labels => Ok(None),

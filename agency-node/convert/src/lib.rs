@@ -30,7 +30,7 @@ use self::reader::{Description, Reader};
 pub struct ConvertError(String);
 
 impl ConvertError {
-    fn about(path: &Path, problem: impl std::fmt::Display) -> Self {
+    fn for_path(path: &Path, problem: impl std::fmt::Display) -> Self {
         Self(format!("{}: {problem}", path.display()))
     }
 }
@@ -78,7 +78,7 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
     output::check_target(&out, options)?;
     let input = Input::open(options, &out)?;
     let (mut reader, description) = Reader::start(&input, options)?;
-    let mut columns = columns(&description, input.format, options)?;
+    let mut columns = column_converters(&description, input.format, options)?;
     let mut output = Output::create(&out, &columns)?;
     let mut rows = 0;
     while let Some(chunk) = reader.next_chunk(columns.len())? {
@@ -86,7 +86,7 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
         let converted = columns.iter_mut().zip(chunk).map(|(column, raw)| column.convert(raw));
         output.write(&converted.collect::<Vec<_>>())?;
     }
-    let about_file = |problem| ConvertError::about(&options.file, problem);
+    let about_file = |problem| ConvertError::for_path(&options.file, problem);
     if let Some(declared) = description.rows.filter(|declared| *declared != rows) {
         let problem = format!("it declares {declared} rows and has {rows}: copy it again");
         return Err(about_file(problem));
@@ -120,7 +120,7 @@ fn temporary_beside(out: &Path) -> Result<NamedTempFile, ConvertError> {
     let created =
         tempfile::Builder::new().prefix(".convert-").tempfile_in(folder.unwrap_or(Path::new(".")));
     created.map_err(|error| {
-        ConvertError::about(
+        ConvertError::for_path(
             out,
             format!("cannot be written ({}): name another --out", error.kind()),
         )
@@ -128,16 +128,16 @@ fn temporary_beside(out: &Path) -> Result<NamedTempFile, ConvertError> {
 }
 
 /// Builds the converter for each variable.
-fn columns(
+fn column_converters(
     description: &Description,
     format: StatisticalFormat,
     options: &Options,
 ) -> Result<Vec<Column>, ConvertError> {
     let variables = &description.variables;
     if variables.is_empty() {
-        return Err(ConvertError::about(&options.file, "it has no variables, or is truncated"));
+        return Err(ConvertError::for_path(&options.file, "it has no variables, or is truncated"));
     }
-    let names = tributary_data::source::Names::of(variables.iter().map(|v| v.name.as_bytes()));
+    let names = tributary_data::source::Names::new(variables.iter().map(|v| v.name.as_bytes()));
     let coded: Result<Vec<usize>, _> = options.codes.iter().map(|name| names.find(name)).collect();
     let coded = coded.map_err(|error| ConvertError(format!("--codes: {error}")))?;
     let column = |(at, variable)| {

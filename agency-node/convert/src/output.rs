@@ -48,7 +48,7 @@ pub(crate) fn check_target(out: &Path, options: &Options) -> Result<(), ConvertE
     } else {
         return Ok(());
     };
-    Err(ConvertError::about(out, problem))
+    Err(ConvertError::for_path(out, problem))
 }
 
 impl Output {
@@ -71,7 +71,7 @@ impl Output {
                 properties.into(),
             )?)))
         };
-        let writer = start().map_err(|error| ConvertError::about(path, error))?;
+        let writer = start().map_err(|error| ConvertError::for_path(path, error))?;
         Ok(Self { path: path.to_owned(), temporary, writer })
     }
 
@@ -79,14 +79,14 @@ impl Output {
     pub(crate) fn write(&mut self, chunk: &[Cells]) -> Result<(), ConvertError> {
         match &mut self.writer {
             Writer::Parquet(writer) => {
-                write_row_group(writer, chunk).map_err(|e| ConvertError::about(&self.path, e))
+                write_row_group(writer, chunk).map_err(|e| ConvertError::for_path(&self.path, e))
             }
             Writer::Csv(writer) => (0..)
                 .map_while(|row| {
                     chunk.iter().map(|cells| csv_cell(cells, row)).collect::<Option<Vec<_>>>()
                 })
                 .try_for_each(|record| writer.write_record(record))
-                .map_err(|error| ConvertError::about(&self.path, error)),
+                .map_err(|error| ConvertError::for_path(&self.path, error)),
         }
     }
 
@@ -112,7 +112,7 @@ impl Output {
             temporary.persist(&path)?;
             Ok(())
         };
-        finish().map_err(|error| ConvertError::about(&path, error))
+        finish().map_err(|error| ConvertError::for_path(&path, error))
     }
 }
 
@@ -188,7 +188,7 @@ fn csv_cell(cells: &Cells, row: usize) -> Option<String> {
             cells.get(row)?.map(|days| Moment { days: days.into(), seconds: None }.to_string())
         }
         Cells::Timestamps(cells) => {
-            cells.get(row)?.map(|millis| Moment::of_seconds(millis.div_euclid(1000)).to_string())
+            cells.get(row)?.map(|millis| Moment::from_seconds(millis.div_euclid(1000)).to_string())
         }
     };
     Some(text.unwrap_or_default())

@@ -77,7 +77,7 @@ impl Reader {
             StatisticalFormat::Spss | StatisticalFormat::SpssCompressed => "read_sav",
             StatisticalFormat::SpssPortable if options.encoding.is_some() => {
                 let problem = "a portable file has its own character set: leave out --encoding";
-                return Err(ConvertError::about(&options.file, problem));
+                return Err(ConvertError::for_path(&options.file, problem));
             }
             StatisticalFormat::SpssPortable => "read_por",
         };
@@ -92,7 +92,7 @@ impl Reader {
                 {
                     continue;
                 }
-                spawned => spawned.map_err(|error| ConvertError::about(&python, error))?,
+                spawned => spawned.map_err(|error| ConvertError::for_path(&python, error))?,
             };
             if let Some(description) = reader.parse_line() {
                 return Ok((reader, description));
@@ -164,10 +164,10 @@ impl Reader {
     /// Builds the error for a script whose output ended early.
     fn failure(&mut self) -> ConvertError {
         let code = self.exit_code();
-        let mut said = String::new();
+        let mut stderr = String::new();
         // Even without the script's error output, the message names the file and the remedy.
-        _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut said));
-        let said = printable(said.lines().last().unwrap_or("it ended without a message"));
+        _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut stderr));
+        let stderr = printable(stderr.lines().last().unwrap_or("it ended without a message"));
         let (path, format) = &self.subject;
         let catalog = if self.has_catalog { ", or its catalog is" } else { "" };
         let problem = match code {
@@ -175,11 +175,11 @@ impl Reader {
                 "its texts are not in the expected encoding: name theirs, such as --encoding windows-1252".to_owned()
             }
             _ => format!(
-                "it starts as {format} but is truncated, corrupt or protected by a password{catalog} (pyreadstat: {said}): \
+                "it starts as {format} but is truncated, corrupt or protected by a password{catalog} (pyreadstat: {stderr}): \
                  copy or export it again"
             ),
         };
-        ConvertError::about(path, problem)
+        ConvertError::for_path(path, problem)
     }
 }
 

@@ -84,16 +84,16 @@ impl Assets {
         }
         // Hash small files first, so that a tokenizer is found without reading the base model.
         paths.sort();
-        let mut unread = None;
+        let mut read_error = None;
         for (_, path) in paths {
-            match known_sha256(&path) {
+            match cached_sha256(&path) {
                 Ok(found) if found == sha256 => return Ok(path),
                 Ok(_) => {}
                 // Another file may still match.
-                Err(error) => unread = Some(error),
+                Err(error) => read_error = Some(error),
             }
         }
-        if let Some(error) = unread {
+        if let Some(error) = read_error {
             return Err(error);
         }
         Err(AssetError::Missing { what, sha256: owned(), folder: folder.clone() })
@@ -102,11 +102,11 @@ impl Assets {
 
 /// A cached [`file_sha256`], keyed by path, length and modification time. Hashing a base model takes seconds, and every
 /// trainer looks it up.
-fn known_sha256(path: &Path) -> Result<String, AssetError> {
+fn cached_sha256(path: &Path) -> Result<String, AssetError> {
     static KNOWN: Mutex<BTreeMap<(PathBuf, u64, SystemTime), String>> = Mutex::new(BTreeMap::new());
     let failed = |source| AssetError::Io { path: path.to_owned(), source };
-    let about = path.metadata().map_err(failed)?;
-    let key = (path.to_owned(), about.len(), about.modified().map_err(failed)?);
+    let metadata = path.metadata().map_err(failed)?;
+    let key = (path.to_owned(), metadata.len(), metadata.modified().map_err(failed)?);
     let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(sha256) = known().get(&key) {
         return Ok(sha256.clone());

@@ -16,9 +16,9 @@ pub struct Dropout([u64; 4]);
 
 impl Dropout {
     /// Derives the seed from a record's input row and the round's salt.
-    pub fn of(row: &[f32], salt: &Salt) -> Self {
+    pub fn from_row(row: &[f32], salt: &Salt) -> Self {
         let mut words = [0; 4];
-        let seed = salt.of_row("tributary/dropout/row/v1", row);
+        let seed = salt.row_seed("tributary/dropout/row/v1", row);
         for (word, bytes) in words.iter_mut().zip(seed.as_chunks::<8>().0) {
             *word = u64::from_le_bytes(*bytes);
         }
@@ -30,23 +30,23 @@ impl Dropout {
         self.0.map(u64::cast_signed)
     }
 
-    /// The inverse of [`words`](Self::words).
-    pub fn of_words(words: [i64; 4]) -> Self {
+    /// The inverse of [`status_to_error`](Self::words).
+    pub fn from_words(words: [i64; 4]) -> Self {
         Self(words.map(i64::cast_unsigned))
     }
 
     /// Returns an endless sequence of multipliers for the inputs of network step `step`: 0 with probability `rate`, and
     /// otherwise `1 / (1 - rate)`.
-    pub fn factors(self, step: u32, share: f64) -> impl Iterator<Item = f32> {
+    pub fn factors(self, step: u32, rate: f64) -> impl Iterator<Item = f32> {
         let mut seed = [0; 32];
         for (bytes, word) in seed.as_chunks_mut::<8>().0.iter_mut().zip(self.0) {
             *bytes = word.to_le_bytes();
         }
         let mut rng = ChaCha20Rng::from_seed(seed);
         rng.set_stream(u64::from(step));
-        let left_out = (share * (1u64 << 32) as f64) as u64;
-        let kept = (1.0 / (1.0 - share)) as f32;
-        let factor = move || if u64::from(rng.next_u32()) < left_out { 0.0 } else { kept };
+        let drop_threshold = (rate * (1u64 << 32) as f64) as u64;
+        let kept = (1.0 / (1.0 - rate)) as f32;
+        let factor = move || if u64::from(rng.next_u32()) < drop_threshold { 0.0 } else { kept };
         std::iter::repeat_with(factor)
     }
 }
@@ -55,19 +55,19 @@ impl Dropout {
 mod tests {
     use super::*;
 
-    fn first(row: &[f32], parameter: f32, step: u32, share: f64) -> Vec<f32> {
-        let dropout = Dropout::of(row, &Salt::of(&[parameter]));
-        assert_eq!(dropout, Dropout::of_words(dropout.words()));
-        dropout.factors(step, share).take(4000).collect()
+    fn first(row: &[f32], parameter: f32, step: u32, rate: f64) -> Vec<f32> {
+        let dropout = Dropout::from_row(row, &Salt::from_parameters(&[parameter]));
+        assert_eq!(dropout, Dropout::from_words(dropout.words()));
+        dropout.factors(step, rate).take(4000).collect()
     }
 
     #[test]
     fn a_share_is_left_out_and_the_others_make_up_for_it() {
-        for share in [0.0, 0.1, 0.5, 0.9] {
-            let factors = first(&[1.0, 2.0], 0.5, 3, share);
+        for rate in [0.0, 0.1, 0.5, 0.9] {
+            let factors = first(&[1.0, 2.0], 0.5, 3, rate);
             let gone = factors.iter().filter(|factor| **factor == 0.0).count();
-            assert!((gone as f64 / 4000.0 - share).abs() < 0.03, "{share}: {gone}");
-            let kept = (1.0 / (1.0 - share)) as f32;
+            assert!((gone as f64 / 4000.0 - rate).abs() < 0.03, "{rate}: {gone}");
+            let kept = (1.0 / (1.0 - rate)) as f32;
             assert!(factors.iter().all(|factor| *factor == 0.0 || *factor == kept));
         }
     }

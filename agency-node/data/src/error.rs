@@ -10,7 +10,8 @@ pub(crate) const NOT_UTF8: &str = "text that is not UTF-8: save the file as UTF-
                                    a mapping (encoding = \"windows-1252\")";
 
 /// The message for a quoted cell that is never closed.
-pub(crate) const UNCLOSED_QUOTE: &str = "a quotation mark (\") is never closed: double it inside a quoted field, or remove it";
+pub(crate) const UNCLOSED_QUOTE: &str =
+    "a quotation mark (\") is never closed: double it inside a quoted field, or remove it";
 
 /// Advice on declaring the date format. Commands without a mapping replace it with their own advice.
 pub const DATE_ADVICE: &str = "set the file's date format in the mapping (date = \"DD.MM.YYYY\")";
@@ -205,7 +206,7 @@ fn suggestion(nearest: &Option<String>) -> String {
 
 impl DataError {
     /// Converts a structural defect of a row to an error.
-    pub(crate) fn of_defect(defect: Defect, line: u64) -> Self {
+    pub(crate) fn from_defect(defect: Defect, line: u64) -> Self {
         match defect {
             Defect::Ragged { expected, found } => Self::Ragged { line, expected, found },
             Defect::Malformed(problem) => Self::Unreadable { line, problem },
@@ -213,18 +214,18 @@ impl DataError {
     }
 
     /// Returns the error for a row that is not UTF-8 and has no declared encoding.
-    pub(crate) fn of_foreign_text(line: u64) -> Self {
+    pub(crate) fn not_utf8(line: u64) -> Self {
         Self::Unreadable { line, problem: NOT_UTF8 }
     }
 
     /// Returns the error that makes the row unreadable, if there is one.
-    pub fn of_row(row: &Row) -> Option<Self> {
-        let defect = row.defect().map(|defect| Self::of_defect(defect, row.line()));
-        defect.or_else(|| (!row.is_text()).then(|| Self::of_foreign_text(row.line())))
+    pub fn from_row(row: &Row) -> Option<Self> {
+        let defect = row.defect().map(|defect| Self::from_defect(defect, row.line()));
+        defect.or_else(|| (!row.is_utf8()).then(|| Self::not_utf8(row.line())))
     }
 
     /// Returns whether the error is about text that is not UTF-8.
-    pub fn is_foreign_text(&self) -> bool {
+    pub fn is_not_utf8(&self) -> bool {
         matches!(self, Self::Unreadable { problem, .. } if *problem == NOT_UTF8)
     }
 
@@ -262,7 +263,7 @@ impl MappingError {
     }
 }
 
-/// Returns the message prefix that identifies a row. [`DataError::of_file`] replaces it with the name of a record's
+/// Returns the message prefix that identifies a row. [`DataError::with_file`] replaces it with the name of a record's
 /// file.
 pub(crate) fn line_prefix(line: u64) -> String {
     format!("line {line}: ")

@@ -23,11 +23,11 @@ mod structure;
 mod table;
 
 pub use assets::Assets;
-pub use dataset::{DataError, Dataset, ListUse};
-pub use language::asking::Asking;
+pub use dataset::{CategoryCoverage, DataError, Dataset};
 pub use language::detokenizer::Detokenizer;
-pub use language::token_file::{KeptTokenizers, Vocabulary};
-pub use language::tokens::{PADDING, only_read, read_token};
+pub use language::prompt_encoder::PromptEncoder;
+pub use language::token_file::{TokenizerCache, Vocabulary};
+pub use language::tokens::{PADDING, input_only_token, read_token};
 pub use persons::Persons;
 pub use structure::{check_counted, check_structure, check_table};
 pub use table::bad_rows::Skipped;

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use aws_lc_rs::digest::{SHA256, digest};
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 
-use crate::dataset::pieces::Pieces;
+use crate::dataset::chunked::ChunkedRows;
 
 /// The records of each person, grouped. Persons are numbered in the order of their first record.
 pub struct Persons {
@@ -47,16 +47,16 @@ impl std::fmt::Debug for Persons {
 }
 
 /// Size in bytes of a person's key.
-const NAME: usize = 20;
+const KEY_BYTES: usize = 20;
 
 /// A fixed-size key for a person identifier: the length and the text itself if it fits, and otherwise a SHA-256 prefix
 /// that is long enough to be collision resistant.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Name([u8; NAME]);
+pub(crate) struct PersonKey([u8; KEY_BYTES]);
 
-impl Name {
-    pub(crate) fn of(text: &[u8]) -> Self {
-        let mut name = [0; NAME];
+impl PersonKey {
+    pub(crate) fn new(text: &[u8]) -> Self {
+        let mut name = [0; KEY_BYTES];
         let [length, rest @ ..] = &mut name;
         match rest.get_mut(..text.len()) {
             Some(own) => {
@@ -73,7 +73,7 @@ impl Name {
     }
 
     /// Returns the key as 64-bit words.
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn words(&self) -> impl Iterator<Item = u64> {
         let number = |bytes: &[u8]| bytes.iter().fold(0, |all, byte| (all << 8) | u64::from(*byte));
         self.0.chunks(8).map(number)
     }
@@ -81,39 +81,44 @@ impl Name {
 
 /// Incrementally groups rows by person.
 pub(crate) struct Grouping {
-    most: u32,
-    numbers: HashMap<Name, u32>,
+    max_records: u32,
+    indices: HashMap<PersonKey, u32>,
     /// The person index of each retained record.
-    of_record: Pieces<u32>,
+    record_persons: ChunkedRows<u32>,
     /// The number of retained records of each person.
     counts: Vec<u32>,
 }
 
 impl Grouping {
     /// Creates a grouping that keeps at most `max_records` records per person.
-    pub(crate) fn new(most: u32) -> Self {
-        Self { most, numbers: HashMap::new(), of_record: Pieces::new(1), counts: Vec::new() }
+    pub(crate) fn new(max_records: u32) -> Self {
+        Self {
+            max_records,
+            indices: HashMap::new(),
+            record_persons: ChunkedRows::new(1),
+            counts: Vec::new(),
+        }
     }
 
     /// Returns whether the next row is kept, which depends only on the same person's earlier rows.
     pub(crate) fn admit(&mut self, cell: &[u8]) -> bool {
         let next = self.counts.len() as u32;
-        let person = *self.numbers.entry(Name::of(cell)).or_insert(next);
+        let person = *self.indices.entry(PersonKey::new(cell)).or_insert(next);
         if person == next {
             self.counts.push(0);
         }
         let count = &mut self.counts[person as usize];
-        if *count >= self.most {
+        if *count >= self.max_records {
             return false;
         }
         *count += 1;
-        self.of_record.push([person]);
+        self.record_persons.push([person]);
         true
     }
 
     /// Builds the groups after the last row.
     pub(crate) fn finish(self) -> Persons {
-        let Self { numbers, of_record, counts: mut left, .. } = self;
+        let Self { indices: numbers, record_persons: of_record, counts: mut left, .. } = self;
         // Free the largest structure before allocating more.
         drop(numbers);
         let mut starts = Vec::with_capacity(left.len() + 1);
@@ -135,15 +140,15 @@ impl Grouping {
 
 /// Incrementally groups token windows by source text. The windows of one text are consecutive.
 #[derive(Default)]
-pub(crate) struct Texts {
+pub(crate) struct WindowGrouping {
     rows: Vec<u32>,
     starts: Vec<u32>,
 }
 
-impl Texts {
+impl WindowGrouping {
     /// Adds a window. `continues_text` is true if it belongs to the same text as the previous window.
-    pub(crate) fn push(&mut self, row: u32, goes_on: bool) {
-        if !goes_on || self.starts.is_empty() {
+    pub(crate) fn push(&mut self, row: u32, continues_text: bool) {
+        if !continues_text || self.starts.is_empty() {
             self.starts.push(self.rows.len() as u32);
         }
         let start = self.starts.last().copied().unwrap_or_default() as usize;
@@ -196,20 +201,20 @@ mod tests {
 
     #[test]
     fn the_largest_person_that_a_job_may_allow_fits_a_microbatch() {
-        let most = MAX_RECORDS_PER_PERSON as usize;
-        assert!(most <= crate::sums::MICROBATCH);
+        let max_records = MAX_RECORDS_PER_PERSON as usize;
+        assert!(max_records <= crate::sums::MICROBATCH);
     }
 
     #[test]
     fn a_text_has_its_first_windows_and_no_other() {
-        let mut texts = Texts::default();
+        let mut texts = WindowGrouping::default();
         for row in 0..300 {
             texts.push(row, row > 1);
         }
         let texts = texts.finish();
         assert_eq!((texts.len(), texts.rows_of(0)), (2, &[0][..]));
         assert_eq!(texts.rows_of(1), (1..=MAX_RECORDS_PER_PERSON).collect::<Vec<_>>());
-        assert!(Texts::default().finish().is_empty());
+        assert!(WindowGrouping::default().finish().is_empty());
     }
 
     proptest! {

@@ -3,7 +3,7 @@
 /// A sequence of sparse rows.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SparseRows {
-    places: Vec<u32>,
+    indices: Vec<u32>,
     values: Vec<f32>,
     /// The end offset of each row in `values`.
     ends: Vec<usize>,
@@ -15,7 +15,7 @@ pub type SparseRow<'a> = (&'a [u32], &'a [f32]);
 impl SparseRows {
     /// Removes all rows and keeps the allocation.
     pub fn clear(&mut self) {
-        self.places.clear();
+        self.indices.clear();
         self.values.clear();
         self.ends.clear();
     }
@@ -31,41 +31,41 @@ impl SparseRows {
     }
 
     /// Number of values that are not zero.
-    pub fn count(&self) -> usize {
+    pub fn nonzero_count(&self) -> usize {
         self.values.len()
     }
 
     /// Appends a dense row.
     pub fn push(&mut self, row: &[f32]) {
-        self.add(0, row);
-        self.end();
+        self.extend_dense(0, row);
+        self.finish_row();
     }
 
     /// Extends the current row with dense values, starting at column `first`.
-    pub(crate) fn add(&mut self, first: usize, values: &[f32]) {
-        for (place, value) in (first as u32..).zip(values) {
+    pub(crate) fn extend_dense(&mut self, first: usize, values: &[f32]) {
+        for (index, value) in (first as u32..).zip(values) {
             // Comparing bits preserves negative zero.
             if value.to_bits() != 0 {
-                self.places.push(place);
+                self.indices.push(index);
                 self.values.push(*value);
             }
         }
     }
 
     /// Extends the current row with sparse values, shifting their indices so that column `from` becomes column `first`.
-    pub(crate) fn add_sparse(
+    pub(crate) fn extend_sparse(
         &mut self,
         first: usize,
         from: usize,
-        (places, values): SparseRow<'_>,
+        (indices, values): SparseRow<'_>,
     ) {
         let (first, from) = (first as u32, from as u32);
-        self.places.extend(places.iter().map(|place| place - from + first));
+        self.indices.extend(indices.iter().map(|index| index - from + first));
         self.values.extend_from_slice(values);
     }
 
     /// Completes the current row.
-    pub(crate) fn end(&mut self) {
+    pub(crate) fn finish_row(&mut self) {
         self.ends.push(self.values.len());
     }
 
@@ -76,7 +76,7 @@ impl SparseRows {
     pub fn row(&self, row: usize) -> SparseRow<'_> {
         let start = row.checked_sub(1).map_or(0, |before| self.ends[before]);
         let all = start..self.ends[row];
-        (&self.places[all.clone()], &self.values[all])
+        (&self.indices[all.clone()], &self.values[all])
     }
 
     /// Iterates over the rows.
@@ -85,17 +85,17 @@ impl SparseRows {
     }
 
     /// Returns all rows as a dense row-major matrix with `width` columns.
-    pub fn dense(&self, width: usize) -> Vec<f32> {
+    pub fn to_dense(&self, width: usize) -> Vec<f32> {
         let mut all = vec![0.0; self.len() * width];
-        for (row, (places, values)) in all.chunks_exact_mut(width).zip(self.rows()) {
-            places.iter().zip(values).for_each(|(place, value)| row[*place as usize] = *value);
+        for (row, (indices, values)) in all.chunks_exact_mut(width).zip(self.rows()) {
+            indices.iter().zip(values).for_each(|(index, value)| row[*index as usize] = *value);
         }
         all
     }
 
     /// Releases unused capacity.
     pub(crate) fn shrink(&mut self) {
-        self.places.shrink_to_fit();
+        self.indices.shrink_to_fit();
         self.values.shrink_to_fit();
         self.ends.shrink_to_fit();
     }

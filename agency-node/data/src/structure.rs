@@ -7,7 +7,7 @@ use std::path::Path;
 use tributary_job::plan::MAX_RECORDS_PER_NODE;
 
 use crate::error::DataError;
-use crate::source::{self, Reading, Row, Table};
+use crate::source::{self, ReadOptions, Row, Table};
 
 /// Checks that a file has a UTF-8 header, at least one row, no unreadable row (one whose length differs from the
 /// header's, or that is not a JSON object), and at most [`MAX_RECORDS_PER_NODE`] rows. Returns the number of rows.
@@ -15,8 +15,8 @@ use crate::source::{self, Reading, Row, Table};
 /// # Errors
 /// [`DataError`], which must stay local.
 pub fn check_structure(path: &Path) -> Result<u64, DataError> {
-    let mut table = source::open(path, Reading::of(path))?;
-    check_table(table.as_mut(), 0).map_err(|error| error.of_file(path))
+    let mut table = source::open(path, ReadOptions::from_path(path))?;
+    check_table(table.as_mut(), 0).map_err(|error| error.with_file(path))
 }
 
 /// Like [`check_structure`], for any table. Rows that a mapping filters out are not counted. The row limit is lifted if
@@ -25,7 +25,7 @@ pub fn check_structure(path: &Path) -> Result<u64, DataError> {
 /// # Errors
 /// [`DataError`], which must stay local.
 pub fn check_table(table: &mut dyn Table, declared: u64) -> Result<u64, DataError> {
-    rows(table, limit(declared))
+    count_valid_rows(table, row_limit(declared))
 }
 
 /// Like [`check_table`], for a table whose rows have already been read and counted.
@@ -34,10 +34,10 @@ pub fn check_table(table: &mut dyn Table, declared: u64) -> Result<u64, DataErro
 /// As [`check_table`].
 pub fn check_counted(table: &dyn Table, rows: u64, declared: u64) -> Result<u64, DataError> {
     check_names(table)?;
-    check_count(rows, limit(declared))
+    check_count(rows, row_limit(declared))
 }
 
-fn limit(declared: u64) -> u64 {
+fn row_limit(declared: u64) -> u64 {
     if declared > MAX_RECORDS_PER_NODE { u64::MAX } else { MAX_RECORDS_PER_NODE }
 }
 
@@ -62,13 +62,13 @@ fn check_count(rows: u64, limit: u64) -> Result<u64, DataError> {
     }
 }
 
-fn rows(table: &mut dyn Table, limit: u64) -> Result<u64, DataError> {
+fn count_valid_rows(table: &mut dyn Table, limit: u64) -> Result<u64, DataError> {
     check_names(table)?;
     table.select(&[])?;
     let (mut row, mut rows) = (Row::default(), 0);
     while table.next(&mut row)? {
         if let Some(defect) = row.defect() {
-            return Err(DataError::of_defect(defect, row.line()));
+            return Err(DataError::from_defect(defect, row.line()));
         }
         rows = check_count(rows + 1, limit)?;
     }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_table_is_counted_and_everything_else_is_refused_with_its_line() {
-        let check = |text: &[u8]| rows(&mut CsvTable::new(text, b',')?, 3);
+        let check = |text: &[u8]| count_valid_rows(&mut CsvTable::new(text, b',')?, 3);
         assert_eq!(check(b"a,b\n1,\xff\n\n2,\n").unwrap(), 2);
         assert!(matches!(check(b""), Err(DataError::Empty)));
         assert!(matches!(check(b"a,b\n"), Err(DataError::Empty)));

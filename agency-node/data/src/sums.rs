@@ -10,7 +10,7 @@ pub const MICROBATCH: usize = 256;
 
 /// Maximum rows that a node sums at a time, a multiple of the microbatch size. The group sums are then added, so that
 /// memory and the length of addition chains grow more slowly than the table.
-pub const GROUP: usize = 16 * MICROBATCH;
+pub const SUM_GROUP_ROWS: usize = 16 * MICROBATCH;
 
 /// Maximum number of records in a dataset, and in one sum over it.
 pub const MAX_RECORDS: usize = 1 << 26;

@@ -8,9 +8,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use tributary_data::mapping::{Mapped, Mapping};
+use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::report::Report;
-use tributary_data::source::{Reading, open};
+use tributary_data::source::{ReadOptions, open};
 use tributary_data::{Assets, Dataset, check_structure};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
 
@@ -47,19 +47,19 @@ fn spec() -> DataSpec {
 }
 
 /// Returns the peak memory of this process in MiB.
-fn peak() -> Option<u64> {
+fn peak_memory() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.div_ceil(1024))
 }
 
-fn said(what: &str, start: Instant) {
-    let memory = peak().map_or("unknown".to_owned(), |mib| format!("{mib} MiB"));
+fn print_progress(what: &str, start: Instant) {
+    let memory = peak_memory().map_or("unknown".to_owned(), |mib| format!("{mib} MiB"));
     println!("{what}: {:.2} s, peak memory so far {memory}", start.elapsed().as_secs_f64());
 }
 
-fn mapped<'a>(path: &Path, mapping: &'a Mapping) -> Mapped<'a> {
-    Mapped::new(open(path, Reading::of(path)).unwrap(), mapping)
+fn mapped<'a>(path: &Path, mapping: &'a Mapping) -> MappedTable<'a> {
+    MappedTable::new(open(path, ReadOptions::from_path(path)).unwrap(), mapping)
 }
 
 #[test]
@@ -71,15 +71,15 @@ fn three_million_rows_are_streamed() {
     println!("a file of {:.1} MB", std::fs::metadata(&path).unwrap().len() as f64 / 1e6);
     let start = Instant::now();
     assert_eq!(check_structure(&path).unwrap(), 3_000_000);
-    said("checked as when it is registered", start);
+    print_progress("checked as when it is registered", start);
 
     let mapping = Mapping::parse(MAPPING).unwrap();
     let start = Instant::now();
-    let report = Report::of(&mut mapped(&path, &mapping), &spec()).unwrap();
+    let report = Report::from_table(&mut mapped(&path, &mapping), &spec()).unwrap();
     assert_eq!(report.rows, 3_000_000);
     assert_eq!((report.beyond_cap, report.used + report.skipped.unknown_labels), (0, report.rows));
-    said("every cell counted for the report", start);
-    println!("{}", report.shown(false));
+    print_progress("every cell counted for the report", start);
+    println!("{}", report.display(false));
 
     let third = format!("rows = \"part(concat(origin, destination, date), 3) == 1\"\n{MAPPING}");
     let third = Mapping::parse(&third).unwrap();
@@ -89,5 +89,5 @@ fn three_million_rows_are_streamed() {
         Dataset::read_table_tolerant(&mut table, &spec(), &Assets::none()).unwrap();
     assert!(!skipped.beyond_cap, "{skipped:?}");
     assert!((900_000..1_048_576).contains(&data.len()), "{}", data.len());
-    said(&format!("a third of it loaded for a job, {} records", data.len()), start);
+    print_progress(&format!("a third of it loaded for a job, {} records", data.len()), start);
 }

@@ -1,12 +1,13 @@
 //! The decision logic of an agency node, without any I/O.
 //!
 //! [`engine`] consumes frames and the current time, and returns the state to persist and the frames to send. [`policy`]
-//! and [`book`] limit what may leave the agency, [`consent`] holds the approvals of jobs and studies, `contribution`
-//! computes the vector to send from the records, and [`audit`] defines the audit events. This crate must not use
-//! sockets, files, databases, an async runtime or a clock, because the daemon and simulations drive the same engine.
+//! and [`budget_ledger`] limit what may leave the agency, [`consent`] holds the approvals of jobs and studies,
+//! `contribution` computes the vector to send from the records, and [`audit`] defines the audit events. This crate must
+//! not use sockets, files, databases, an async runtime or a clock, because the daemon and simulations drive the same
+//! engine.
 
 pub mod audit;
-pub mod book;
+pub mod budget_ledger;
 pub mod consent;
 mod contribution;
 pub mod engine;
@@ -14,4 +15,6 @@ pub mod engine;
 mod fixtures;
 pub mod policy;
 
-pub use contribution::{ContributionError, Scored, computed_rows_per_round, scores_of_each};
+pub use contribution::{
+    ContributionError, RecordInfluence, computed_rows_per_round, score_records,
+};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use tributary_daemon::data_dir::file_modes::make_private;
+use tributary_daemon::data_dir::file_modes::create_private_dir;
 use tributary_daemon::keys::signing_key;
 use tributary_data::query::QuerySums;
-use tributary_data::query::pushdown::Counted;
+use tributary_data::query::pushdown::QueryOutcome;
 use tributary_data::{Assets, DataError};
 use tributary_dp::SecretRng;
 use tributary_job::query::{Grid, QuerySpec};
@@ -20,10 +20,10 @@ use tributary_transport::NodeCredentials;
 
 use crate::config::Config;
 use crate::consent::VersionError;
-use crate::datasets::declared::Watch;
+use crate::datasets::declared::RowCountWatch;
 use crate::datasets::format_changes::FormatWatch;
 use crate::datasets::records::Records;
-use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, QueryCounter, Setup};
+use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, EngineSetup, QueryCounter};
 use crate::policy::Policy;
 use crate::policy_file;
 use crate::state::lock::{DirLock, LockError};
@@ -31,7 +31,7 @@ use crate::state::storage::{DatasetRow, Storage};
 use crate::trainers::Trainers;
 
 /// Marker file that exists while `backup restore` is incomplete.
-pub const PENDING: &str = "restore.pending";
+pub const RESTORE_PENDING_FILE: &str = "restore.pending";
 
 /// The path of a node's data directory, with access to its files.
 #[derive(Debug, Clone)]
@@ -62,7 +62,7 @@ impl DataDir {
         if dir.config_file().exists() {
             bail!("{} is already enrolled; nothing was changed", path.display());
         }
-        make_private(path)?;
+        create_private_dir(path)?;
         Ok(dir)
     }
 
@@ -139,16 +139,16 @@ impl DataDir {
     /// Opens the state database and checks that its budget ledger is up to date.
     ///
     /// # Errors
-    /// As [`Storage::open`] and [`Storage::check_anchor`].
+    /// As [`Storage::open`] and [`Storage::check_ledger_head`].
     pub async fn storage(&self) -> anyhow::Result<Storage> {
         anyhow::ensure!(
-            !self.0.join(PENDING).exists(),
+            !self.0.join(RESTORE_PENDING_FILE).exists(),
             "`backup restore` did not finish in {}: move node.db away and do it again. If the newest node.db and \
-             book.head are in their place instead, remove {PENDING} there",
+             book.head are in their place instead, remove {RESTORE_PENDING_FILE} there",
             self.0.display()
         );
-        let storage = self.storage_as_it_is().await?;
-        if let Err(error) = storage.check_anchor().await {
+        let storage = self.storage_unchecked().await?;
+        if let Err(error) = storage.check_ledger_head().await {
             // Close the database, so that none of its side files remain if the operator replaces it.
             storage.close().await;
             return Err(error.into());
@@ -160,7 +160,7 @@ impl DataDir {
     ///
     /// # Errors
     /// As [`Storage::open`].
-    pub async fn storage_as_it_is(&self) -> anyhow::Result<Storage> {
+    pub async fn storage_unchecked(&self) -> anyhow::Result<Storage> {
         Storage::open(&self.0)
             .await
             .with_context(|| format!("opening the state of {}", self.0.display()))
@@ -188,7 +188,7 @@ impl DataDir {
             path: config.trainer_program.as_ref().map(|path| self.0.join(path)),
             compute: config.compute(policy),
             assets: self.assets().folder().map(Path::to_owned),
-            patience: Duration::from_secs(config.trainer_seconds),
+            timeout: Duration::from_secs(config.trainer_seconds),
         };
         Trainers {
             kind,
@@ -204,7 +204,8 @@ impl DataDir {
 
     /// Returns the engine's readers for these datasets.
     pub fn sources(&self, datasets: &[DatasetRow], salt: &[u8]) -> BTreeMap<String, DatasetSource> {
-        let source = |row| source(Watch::of(&self.0, row), row, salt, self.assets());
+        let source =
+            |row| dataset_source(RowCountWatch::new(&self.0, row), row, salt, self.assets());
         datasets.iter().map(source).collect()
     }
 
@@ -218,13 +219,13 @@ impl DataDir {
         trainer: TrainerKind,
         datasets: &[DatasetRow],
         salt: &[u8],
-    ) -> anyhow::Result<Setup> {
+    ) -> anyhow::Result<EngineSetup> {
         let policy = self.policy(config)?;
         let trainers = self.trainers(config, trainer, &policy);
         let (policy, trainers) =
             (Policy { machine: trainers.machine(), ..policy }, trainers.factory());
         let threads = policy.threads(config.threads());
-        Ok(Setup {
+        Ok(EngineSetup {
             agency: config.agency.clone(),
             identity: Arc::new(self.identity()?),
             aggregator: VerifyingKey::from_hex(&config.aggregator_key)?,
@@ -239,17 +240,22 @@ impl DataDir {
     }
 }
 
-fn source(watch: Watch, row: &DatasetRow, salt: &[u8], assets: Assets) -> (String, DatasetSource) {
+fn dataset_source(
+    watch: RowCountWatch,
+    row: &DatasetRow,
+    salt: &[u8],
+    assets: Assets,
+) -> (String, DatasetSource) {
     let (path, records) = (PathBuf::from(&row.path), row.records());
     let formats = Arc::new(FormatWatch::new(&row.name));
     let watch = Arc::new(watch);
-    let count = counter(records.clone(), watch.clone(), formats.clone());
+    let count = query_counter(records.clone(), watch.clone(), formats.clone());
     let read_analysis = analysis_reader(records.clone(), watch, formats.clone());
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.load(spec, &assets);
         formats.check(records);
-        let (data, skipped) = read.map_err(|error| problem_of(&path, error))?;
+        let (data, skipped) = read.map_err(|error| dataset_problem(&path, error))?;
         if skipped.any() {
             // The counts depend on the records, so they go only to the local log.
             tracing::warn!(
@@ -259,39 +265,39 @@ fn source(watch: Watch, row: &DatasetRow, salt: &[u8], assets: Assets) -> (Strin
         }
         Ok(data)
     });
-    let version = crate::datasets::version::Versions::of(row, salt);
-    let version = Box::new(move || version.now().map_err(VersionError::Unreadable));
+    let version = crate::datasets::version::VersionTracker::for_dataset(row, salt);
+    let version = Box::new(move || version.current().map_err(VersionError::Unreadable));
     let declared_records = row.declared_records;
     (row.name.clone(), DatasetSource { declared_records, load, count, read_analysis, version })
 }
 
 /// Converts a read error to a dataset problem whose message names the file.
-fn problem_of(path: &Path, error: DataError) -> DatasetProblem {
+fn dataset_problem(path: &Path, error: DataError) -> DatasetProblem {
     // An I/O error already names the file.
     let is_named = matches!(error, DataError::Io { .. });
     let named = |text| if is_named { text } else { format!("{}: {text}", path.display()) };
     match DatasetProblem::from(error) {
-        DatasetProblem::Misfit(text) => DatasetProblem::Misfit(named(text)),
+        DatasetProblem::SchemaMismatch(text) => DatasetProblem::SchemaMismatch(named(text)),
         DatasetProblem::Unreadable(text) => DatasetProblem::Unreadable(named(text)),
     }
 }
 
-fn counter(
+fn query_counter(
     records: Result<Records, String>,
-    watch: Arc<Watch>,
+    watch: Arc<RowCountWatch>,
     formats: Arc<FormatWatch>,
 ) -> QueryCounter {
     Box::new(move |spec: &QuerySpec, hidden: &[String], grid: Grid, rng: &mut SecretRng| {
         let records = records.as_ref().map_err(Clone::clone)?;
-        let counted = records.count_at_source(spec, hidden, grid, rng);
+        let counted = records.compute_sums_at_source(spec, hidden, grid, rng);
         formats.check(records);
-        let Counted { sums: counted, is_whole, received } =
-            counted.map_err(|error| problem_of(records.path(), error))?;
+        let QueryOutcome { sums: counted, covers_all_rows: is_whole, received } =
+            counted.map_err(|error| dataset_problem(records.path(), error))?;
         if let Some(rows) = received {
             tracing::debug!(path = %records.path().display(), rows, "from the database for a query");
         }
         if is_whole {
-            watch.found(counted.rows);
+            watch.record_count(counted.rows);
         }
         log_unusable(records, &counted);
         Ok(counted.sums)
@@ -300,15 +306,15 @@ fn counter(
 
 fn analysis_reader(
     records: Result<Records, String>,
-    watch: Arc<Watch>,
+    watch: Arc<RowCountWatch>,
     formats: Arc<FormatWatch>,
 ) -> AnalysisReader {
     Box::new(move |spec: &QuerySpec, hidden: &[String], rng: &mut SecretRng| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.read_analysis(spec, hidden, rng);
         formats.check(records);
-        let (table, counted) = read.map_err(|error| problem_of(records.path(), error))?;
-        watch.found(counted.rows);
+        let (table, counted) = read.map_err(|error| dataset_problem(records.path(), error))?;
+        watch.record_count(counted.rows);
         log_unusable(records, &counted);
         Ok(table)
     })
@@ -316,10 +322,10 @@ fn analysis_reader(
 
 /// Logs the rows and cells that a query or analysis could not use as they are.
 fn log_unusable(records: &Records, counted: &QuerySums) {
-    if counted.unread > 0 {
+    if counted.skipped_rows > 0 {
         // The count depends on the records, so it goes only to the local log.
         tracing::warn!(
-            path = %records.path().display(), rows = counted.unread,
+            path = %records.path().display(), rows = counted.skipped_rows,
             "rows that cannot be read, or have no person identifier, are left out of answers"
         );
     }
@@ -329,7 +335,7 @@ fn log_unusable(records: &Records, counted: &QuerySums) {
             "cells that are not numbers count as missing in answers; `agency-node study show` names the columns"
         );
     }
-    for (column, share) in &counted.beyond {
+    for (column, share) in &counted.clamped_columns {
         tracing::warn!(
             path = %records.path().display(), column,
             "{share} % of the numbers are outside the query's bounds and are clamped: is the unit right?"
@@ -364,7 +370,8 @@ mod tests {
             content: None,
             source: crate::state::storage::Source::default(),
         };
-        let (_, source) = source(Watch::of(dir.path(), &row), &row, &[7; 32], Assets::none());
+        let (_, source) =
+            dataset_source(RowCountWatch::new(dir.path(), &row), &row, &[7; 32], Assets::none());
         let spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap();
         assert_eq!((source.load)(&spec.data).unwrap().len(), 2);
         (source.version)().unwrap();
@@ -379,7 +386,7 @@ mod tests {
         };
         // One row of each y that is listed, and one of another; the last has too few cells.
         assert_eq!(ask(&[]).unwrap(), [1, 1, 1, 0]);
-        assert_eq!(crate::datasets::declared::noted(dir.path())["d"], 4);
+        assert_eq!(crate::datasets::declared::recorded_counts(dir.path())["d"], 4);
         assert!(ask(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));
         std::fs::remove_file(&path).unwrap();
         assert!(ask(&[]).is_err());

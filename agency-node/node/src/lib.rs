@@ -24,7 +24,7 @@ pub mod stop;
 mod tests;
 pub mod trainers;
 
-use tributary_engine::{book, consent, engine, policy};
+use tributary_engine::{budget_ledger, consent, engine, policy};
 // The engine's fixtures, which this crate compiles too, import `crate::audit`.
 #[cfg(test)]
 use tributary_engine::audit;

@@ -17,11 +17,11 @@ pub struct PolicyError(String);
 /// # Errors
 /// If the file is missing, unreadable, has unknown fields or impossible numbers.
 pub fn load(path: &Path) -> Result<Policy, PolicyError> {
-    read(path, std::fs::read_to_string(path))
+    parse_contents(path, std::fs::read_to_string(path))
 }
 
 /// Parses the result of reading the policy file.
-fn read(path: &Path, text: io::Result<String>) -> Result<Policy, PolicyError> {
+fn parse_contents(path: &Path, text: io::Result<String>) -> Result<Policy, PolicyError> {
     let wrong = |problem: String| PolicyError(format!("policy {}: {problem}", path.display()));
     match text {
         Ok(text) => Policy::parse(&text).map_err(|error| wrong(error.to_string())),
@@ -36,13 +36,13 @@ fn read(path: &Path, text: io::Result<String>) -> Result<Policy, PolicyError> {
 
 /// Polls a policy file for changes.
 #[derive(Debug)]
-pub struct SavedPolicy {
+pub struct PolicyWatcher {
     path: PathBuf,
     /// The contents at the last poll, or `None` if the file was unreadable.
     seen: Option<String>,
 }
 
-impl SavedPolicy {
+impl PolicyWatcher {
     /// Starts watching from the file's current contents.
     pub fn new(path: PathBuf) -> Self {
         let seen = std::fs::read_to_string(&path).ok();
@@ -58,14 +58,14 @@ impl SavedPolicy {
     ///
     /// # Errors
     /// Reports an unusable file with its remedy, once per change.
-    pub fn news(&mut self) -> Option<Result<Policy, PolicyError>> {
+    pub fn poll(&mut self) -> Option<Result<Policy, PolicyError>> {
         let text = std::fs::read_to_string(&self.path);
-        let said = text.as_ref().ok();
-        if self.seen.as_ref() == said {
+        let contents = text.as_ref().ok();
+        if self.seen.as_ref() == contents {
             return None;
         }
-        self.seen = said.cloned();
-        Some(read(&self.path, text))
+        self.seen = contents.cloned();
+        Some(parse_contents(&self.path, text))
     }
 }
 
@@ -86,19 +86,19 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, EXAMPLE).unwrap();
-        let mut saved = SavedPolicy::new(path.clone());
-        assert!(saved.news().is_none());
+        let mut saved = PolicyWatcher::new(path.clone());
+        assert!(saved.poll().is_none());
         std::fs::write(&path, EXAMPLE.replace("min_survivors = ", "min_survivors = 1")).unwrap();
-        assert!(saved.news().unwrap().unwrap().min_survivors >= 10);
-        assert!(saved.news().is_none());
+        assert!(saved.poll().unwrap().unwrap().min_survivors >= 10);
+        assert!(saved.poll().is_none());
         std::fs::write(&path, "datasets = ").unwrap();
-        assert!(saved.news().unwrap().is_err() && saved.news().is_none());
+        assert!(saved.poll().unwrap().is_err() && saved.poll().is_none());
         std::fs::remove_file(&path).unwrap();
-        let gone = saved.news().unwrap().unwrap_err().to_string();
+        let gone = saved.poll().unwrap().unwrap_err().to_string();
         assert!(gone.contains("policy.toml") && gone.contains("policy example"), "{gone}");
-        assert!(saved.news().is_none());
+        assert!(saved.poll().is_none());
         // Restoring the old policy makes it effective again.
         std::fs::write(&path, EXAMPLE).unwrap();
-        assert!(saved.news().unwrap().is_ok());
+        assert!(saved.poll().unwrap().is_ok());
     }
 }

@@ -24,7 +24,7 @@ pub fn command() -> clap::Command {
 /// Runs the subcommand of `matches`, which a subcommand of [`command`] has parsed.
 pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     let cli = Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
-    postgres::forget_environment();
+    postgres::ignore_environment();
     tributary_process::exit_on_closed_pipe();
     process::run(Builder::new_multi_thread().worker_threads(2), cli.run())
 }

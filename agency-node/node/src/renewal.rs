@@ -20,10 +20,10 @@ use crate::config::{Config, OwnTls};
 use crate::data_dir::DataDir;
 
 /// Maximum delay after a failed attempt.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// File with the CA certificates that may issue the aggregator's certificate.
-const CA: &str = "ca.pem";
+const CA_FILE: &str = "ca.pem";
 
 /// Handle of the task that renews a connection's certificate. Dropping it stops the task.
 pub struct CertificateRenewal {
@@ -44,9 +44,9 @@ impl CertificateRenewal {
         let check = RenewalCheck { channel, dir: dir.clone(), config: config.clone(), used };
         // Check before the session opens, so that a node whose sessions are refused still renews its certificate.
         let mut backoff = check.backoff();
-        let Next::Wait(wait) = check.once(&mut backoff).await else { return None };
-        let (tell, fresh) = watch::channel(false);
-        let task = tokio::spawn(check.keep(backoff, wait, tell));
+        let NextAction::Wait(wait) = check.check_once(&mut backoff).await else { return None };
+        let (sender, fresh) = watch::channel(false);
+        let task = tokio::spawn(check.run_loop(backoff, wait, sender));
         Some(Self { task, fresh })
     }
 
@@ -69,7 +69,7 @@ impl Drop for CertificateRenewal {
 pub fn load(dir: &Path, own: Option<&OwnTls>) -> anyhow::Result<NodeCredentials> {
     let Some(own) = own else { return Ok(NodeCredentials::load(dir)?) };
     Ok(NodeCredentials {
-        ca_pem: tributary_files::read_text(&dir.join(CA))?,
+        ca_pem: tributary_files::read_text(&dir.join(CA_FILE))?,
         chain_pem: tributary_files::read_text(&dir.join(&own.certificate))?,
         key_pem: tributary_files::read_secret(&dir.join(&own.key))?,
     })
@@ -87,49 +87,49 @@ struct RenewalCheck {
 
 impl RenewalCheck {
     fn backoff(&self) -> Backoff {
-        Backoff::new(Duration::from_secs(1), self.check().min(LONGEST))
+        Backoff::new(Duration::from_secs(1), self.check_interval().min(MAX_RETRY_DELAY))
     }
 
-    fn check(&self) -> Duration {
+    fn check_interval(&self) -> Duration {
         Duration::from_secs(self.config.renewal_check_seconds)
     }
 
-    async fn keep(self, mut backoff: Backoff, mut wait: Duration, tell: watch::Sender<bool>) {
+    async fn run_loop(self, mut backoff: Backoff, mut wait: Duration, sender: watch::Sender<bool>) {
         loop {
             tokio::time::sleep(wait).await;
-            match self.once(&mut backoff).await {
-                Next::Wait(next) => wait = next,
-                Next::Reconnect => break,
+            match self.check_once(&mut backoff).await {
+                NextAction::Wait(next) => wait = next,
+                NextAction::Reconnect => break,
             }
         }
-        tell.send_replace(true);
+        sender.send_replace(true);
         // A closed channel would look like a change.
         std::future::pending::<()>().await;
     }
 
-    async fn once(&self, backoff: &mut Backoff) -> Next {
+    async fn check_once(&self, backoff: &mut Backoff) -> NextAction {
         // Use a separate task, so that an issued certificate is stored even if the session ends.
         let check = self.clone();
-        let looked = tokio::spawn(async move {
-            step(&check.channel, &check.dir, &check.config, &check.used).await
+        let outcome = tokio::spawn(async move {
+            renew_if_due(&check.channel, &check.dir, &check.config, &check.used).await
         });
-        match looked.await.map_err(anyhow::Error::from).and_then(|looked| looked) {
-            Ok(Next::Wait(wait)) => {
+        match outcome.await.map_err(anyhow::Error::from).and_then(|outcome| outcome) {
+            Ok(NextAction::Wait(wait)) => {
                 backoff.reset();
-                Next::Wait(wait.min(self.check()))
+                NextAction::Wait(wait.min(self.check_interval()))
             }
-            Ok(Next::Reconnect) => Next::Reconnect,
+            Ok(NextAction::Reconnect) => NextAction::Reconnect,
             Err(error) => {
                 let wait = SecretRng::from_os().map(|mut rng| backoff.next_delay(&mut rng));
-                let wait = wait.unwrap_or(LONGEST);
-                complain(&self.dir, &self.config, &error, wait);
-                Next::Wait(wait)
+                let wait = wait.unwrap_or(MAX_RETRY_DELAY);
+                log_failure(&self.dir, &self.config, &error, wait);
+                NextAction::Wait(wait)
             }
         }
     }
 }
 
-enum Next {
+enum NextAction {
     /// Nothing is due for this duration.
     Wait(Duration),
     /// Another certificate is in place.
@@ -137,17 +137,17 @@ enum Next {
 }
 
 /// Checks the certificate and renews it if it is due.
-async fn step(
+async fn renew_if_due(
     channel: &Channel,
     dir: &DataDir,
     config: &Config,
     used: &str,
-) -> anyhow::Result<Next> {
+) -> anyhow::Result<NextAction> {
     let mut credentials = dir.credentials(config)?;
     if credentials.certificate()?.serial != used {
         credentials.check(&TrustDomain::default()).context("another certificate")?;
         tracing::info!("the data directory has a new certificate");
-        return Ok(Next::Reconnect);
+        return Ok(NextAction::Reconnect);
     }
     let refreshed = refresh(channel.clone(), &credentials).await?;
     let own = config.tls.is_some();
@@ -157,7 +157,7 @@ async fn step(
         fresh.save(dir.path()).context("storing the fresh certificate")?;
         let (serial, until) = (fresh.certificate()?.serial, certificate::utc(fresh.not_after()?));
         tracing::info!(%serial, %until, "certificate renewed");
-        return Ok(Next::Reconnect);
+        return Ok(NextAction::Reconnect);
     }
     if let Some(ca_pem) = refreshed.ca_pem {
         credentials.ca_pem = ca_pem;
@@ -168,11 +168,11 @@ async fn step(
     }
     // A certificate from the agency's own authority is polled for, not renewed.
     let left = due.duration_since(SystemTime::now()).unwrap_or_default();
-    Ok(Next::Wait(if own { Duration::MAX } else { left.max(Duration::from_secs(1)) }))
+    Ok(NextAction::Wait(if own { Duration::MAX } else { left.max(Duration::from_secs(1)) }))
 }
 
 /// Logs a failed renewal, as an error if the certificate expires soon.
-fn complain(dir: &DataDir, config: &Config, error: &anyhow::Error, retry_in: Duration) {
+fn log_failure(dir: &DataDir, config: &Config, error: &anyhow::Error, retry_in: Duration) {
     let end = dir.credentials(config).ok().and_then(|c| c.not_after().ok());
     let left = end.and_then(|end| end.duration_since(SystemTime::now()).ok()).unwrap_or_default();
     let until = end.map_or_else(|| "an unknown time".to_owned(), certificate::utc);
@@ -262,7 +262,7 @@ mod tests {
             .unwrap();
         let dir = root.path().join("data");
         std::fs::create_dir(&dir).unwrap();
-        std::fs::write(dir.join(CA), &theirs.ca_pem).unwrap();
+        std::fs::write(dir.join(CA_FILE), &theirs.ca_pem).unwrap();
         let own = OwnTls { certificate: "../pki/node.pem".into(), key: elsewhere.join("node.key") };
         let loaded = load(&dir, Some(&own)).unwrap();
         assert_eq!(loaded.chain_pem, theirs.chain_pem);

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tributary_daemon::process::StopSignals;
 
 /// Grace period after which an unfinished computation is cut off.
-const CUT: Duration = Duration::from_secs(5);
+const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// How urgently this node is to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,17 +32,17 @@ pub type Stopping = watch::Receiver<Stop>;
 /// # Errors
 /// Fails if the signal handlers cannot be installed.
 pub fn on_signals(drain: Duration) -> anyhow::Result<Stopping> {
-    let (tell, stopping) = watch::channel(Stop::No);
+    let (sender, stopping) = watch::channel(Stop::No);
     let mut signals = StopSignals::listen()?;
     tokio::spawn(async move {
         signals.next().await;
-        tell.send_replace(Stop::Drain);
+        sender.send_replace(Stop::Drain);
         tokio::select! {
             () = tokio::time::sleep(drain) => {}
             () = signals.next() => {}
         }
-        tell.send_replace(Stop::Now);
-        tokio::time::sleep(CUT).await;
+        sender.send_replace(Stop::Now);
+        tokio::time::sleep(EXIT_GRACE_PERIOD).await;
         tracing::warn!(
             "a computation was interrupted; the node's state is durable, but the attempt is lost"
         );
@@ -58,6 +58,6 @@ pub async fn stop_requested(stopping: &mut Stopping) {
 }
 
 /// Returns once this node is to stop at once.
-pub async fn at_once(stopping: &mut Stopping) {
+pub async fn immediate_stop_requested(stopping: &mut Stopping) {
     let _ = stopping.wait_for(|stop| *stop == Stop::Now).await;
 }

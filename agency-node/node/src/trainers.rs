@@ -13,18 +13,18 @@ use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec, TokenizerSpec};
 use tributary_training::compute::Device;
 use tributary_training::remote::{
-    Library, PROGRAM, Process, Program, RemoteTrainer, Running, SplitTrainer, TRANSFORMERS_PROGRAM,
-    transformers_program,
+    Library, PROGRAM, Process, Program, RemoteTrainer, SplitTrainer, TRANSFORMERS_PROGRAM,
+    TrainerStatus, transformers_program,
 };
 use tributary_training::trainers::{Machine, transformers};
 use tributary_training::{Compute, TrainerKind, trainers};
 
-use crate::engine::{MadeTrainer, MakeTrainerError, NewTrainer, TrainerFactory};
+use crate::engine::{MakeTrainerError, TrainerFactory, TrainerHandle, TrainerResult};
 use crate::policy::Policy;
 
 /// File in the data directory in which the daemon records the trainer program's device and model families, for
 /// `status`.
-const NOTE: &str = "trainer.txt";
+const TRAINER_INFO_FILE: &str = "trainer.txt";
 
 /// A node's trainer configuration.
 #[derive(Debug, Clone)]
@@ -46,14 +46,14 @@ impl Trainers {
     pub fn factory(self) -> TrainerFactory {
         Box::new(move |model, data, policy| {
             let allowed = policy.allowed_model_types().to_vec();
-            if !trainers::takes_long(model, self.compute().device) {
-                return NewTrainer::Made(self.make(model, data, &allowed));
+            if !trainers::is_slow_to_open(model, self.compute().device) {
+                return TrainerHandle::Ready(self.create_trainer(model, data, &allowed));
             }
             let (own, model, data) = (self.clone(), model.clone(), data.clone());
             let thread = thread::Builder::new().name("load-model".into());
-            match thread.spawn(move || own.make(&model, &data, &allowed)) {
-                Ok(thread) => NewTrainer::Awaited(thread),
-                Err(error) => NewTrainer::Made(Err(MakeTrainerError::Factory(format!(
+            match thread.spawn(move || own.create_trainer(&model, &data, &allowed)) {
+                Ok(thread) => TrainerHandle::Loading(thread),
+                Err(error) => TrainerHandle::Ready(Err(MakeTrainerError::Factory(format!(
                     "cannot start a thread to load the model: {error}"
                 )))),
             }
@@ -97,33 +97,38 @@ impl Trainers {
         model: (&ModelSpec, &DataSpec),
         assets: &Assets,
         allowed: &[String],
-    ) -> Result<(SplitTrainer<RemoteTrainer>, Running), String> {
+    ) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
         let network = transformers::network(model, &self.program.compute, assets, Some(allowed))?;
         transformers::open(&self.transformers(), self.processes, &network)
     }
 
-    fn make(&self, model: &ModelSpec, data: &DataSpec, allowed: &[String]) -> MadeTrainer {
+    fn create_trainer(
+        &self,
+        model: &ModelSpec,
+        data: &DataSpec,
+        allowed: &[String],
+    ) -> TrainerResult {
         let assets = self.assets_for(model, data)?;
         if self.machine().uses_transformers((model, data), Some(allowed)) {
             let opened = self.open_transformers((model, data), &assets, allowed);
             let (trainer, running) = opened.map_err(MakeTrainerError::Factory)?;
-            note(&self.data_dir, model.policy_word(), &running);
-            tracing::info!("{TRANSFORMERS_PROGRAM} trains this job {}", in_words(&running));
+            record_device(&self.data_dir, model.policy_name(), &running);
+            tracing::info!("{TRANSFORMERS_PROGRAM} trains this job {}", describe_runtime(&running));
             return Ok(Box::new(trainer));
         }
         let process = Arc::new(Process::new(self.program.clone()));
         let compute = &self.compute();
         // Image models and adapters need the trainer program only on a CUDA device.
-        let asked = Cell::new(false);
-        let trainer = trainers::make(self.kind, (model, data), compute, &assets, || {
-            asked.set(true);
+        let uses_program = Cell::new(false);
+        let trainer = trainers::make_trainer(self.kind, (model, data), compute, &assets, || {
+            uses_program.set(true);
             process.clone()
         })
         .map_err(MakeTrainerError::Factory)?;
-        if asked.get() {
-            let running = process.running().map_err(MakeTrainerError::Factory)?;
-            note(&self.data_dir, model.policy_word(), &running);
-            tracing::info!("{PROGRAM} trains this job {}", in_words(&running));
+        if uses_program.get() {
+            let running = process.ensure_running().map_err(MakeTrainerError::Factory)?;
+            record_device(&self.data_dir, model.policy_name(), &running);
+            tracing::info!("{PROGRAM} trains this job {}", describe_runtime(&running));
         }
         Ok(trainer)
     }
@@ -139,7 +144,7 @@ impl Trainers {
     /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests a
     /// device should not discover during a job that it is missing. If no trainer program is installed, the node starts
     /// and trains what it can.
-    pub fn are_needed(&self) -> bool {
+    pub fn required_at_start(&self) -> bool {
         let Machine { has_libtorch, has_transformers, .. } = self.machine();
         self.program.compute.device == Device::Cuda && (has_libtorch || has_transformers)
     }
@@ -148,33 +153,33 @@ impl Trainers {
     ///
     /// # Errors
     /// Why larger models cannot be trained here, and what to do.
-    pub fn used(&self, policy: &Policy) -> Result<String, String> {
+    pub fn probe_devices(&self, policy: &Policy) -> Result<String, String> {
         self.describe(policy, true)
     }
 
-    /// As [`Self::used`], for the daemon's start. Importing PyTorch can take a minute, so the transformers trainer is only
-    /// looked for, unless the node must not start without its GPU.
+    /// As [`Self::probe_devices`], for the daemon's start. Importing PyTorch can take a minute, so the transformers
+    /// trainer is only looked for, unless the node must not start without its GPU.
     ///
     /// # Errors
-    /// As [`Self::used`].
-    pub fn used_at_start(&self, policy: &Policy) -> Result<String, String> {
-        self.describe(policy, self.are_needed())
+    /// As [`Self::probe_devices`].
+    pub fn probe_devices_at_start(&self, policy: &Policy) -> Result<String, String> {
+        self.describe(policy, self.required_at_start())
     }
 
     fn describe(&self, policy: &Policy, starts_python: bool) -> Result<String, String> {
         let Compute { threads, device, .. } = self.compute();
         let itself = format!("{threads} thread{}", if threads.get() == 1 { "" } else { "s" });
-        let mut families = trainers::families_of_program(self.kind, device);
+        let mut families = trainers::libtorch_families(self.kind, device);
         families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
         // The record of an earlier start may be outdated.
-        let _ = std::fs::remove_file(self.data_dir.join(NOTE));
+        let _ = std::fs::remove_file(self.data_dir.join(TRAINER_INFO_FILE));
         let mut used = vec![itself];
         let types = policy.allowed_model_types();
         if !types.is_empty() && self.kind != TrainerKind::Reference {
             let place = if starts_python {
-                let running = Process::new(self.transformers()).running()?;
-                note(&self.data_dir, "transformers", &running);
-                in_words(&running)
+                let running = Process::new(self.transformers()).ensure_running()?;
+                record_device(&self.data_dir, "transformers", &running);
+                describe_runtime(&running)
             } else {
                 let path = transformers_program(self.transformers_program.as_deref())?;
                 path.display().to_string()
@@ -186,10 +191,10 @@ impl Trainers {
             }
         }
         if !families.is_empty() {
-            let running = Process::new(self.program.clone()).running()?;
+            let running = Process::new(self.program.clone()).ensure_running()?;
             let families = families.join(", ");
-            note(&self.data_dir, &families, &running);
-            used.push(format!("larger models {}: {families}", in_words(&running)));
+            record_device(&self.data_dir, &families, &running);
+            used.push(format!("larger models {}: {families}", describe_runtime(&running)));
         }
         Ok(used.join("; "))
     }
@@ -214,28 +219,29 @@ fn public_files<'a>(model: &'a ModelSpec, data: &'a DataSpec) -> Vec<(&'static s
         .collect()
 }
 
-pub(crate) fn in_words(Running { device, sandbox, .. }: &Running) -> String {
+pub(crate) fn describe_runtime(TrainerStatus { device, sandbox, .. }: &TrainerStatus) -> String {
     format!("on {device}, with {sandbox}")
 }
 
 /// Records the device of these model families, for display only. Other families on the same device are kept.
-fn note(data_dir: &Path, families: &str, running: &Running) {
-    let place = format!("{}: ", in_words(running));
-    let known = noted(data_dir).and_then(|known| Some(known.strip_prefix(&place)?.to_owned()));
+fn record_device(data_dir: &Path, families: &str, running: &TrainerStatus) {
+    let place = format!("{}: ", describe_runtime(running));
+    let known =
+        recorded_device(data_dir).and_then(|known| Some(known.strip_prefix(&place)?.to_owned()));
     let families = match known {
         Some(known) if known.split(", ").any(|family| family == families) => return,
         Some(known) => format!("{known}, {families}"),
         None => families.to_owned(),
     };
     // Another user's file can be removed where it cannot be written.
-    let file = data_dir.join(NOTE);
+    let file = data_dir.join(TRAINER_INFO_FILE);
     let _ = std::fs::remove_file(&file);
     let _ = std::fs::write(file, place + &families);
 }
 
 /// Returns the trainer program's last recorded device, if it has ever run.
-pub fn noted(data_dir: &Path) -> Option<String> {
-    std::fs::read_to_string(data_dir.join(NOTE)).ok()
+pub fn recorded_device(data_dir: &Path) -> Option<String> {
+    std::fs::read_to_string(data_dir.join(TRAINER_INFO_FILE)).ok()
 }
 
 #[cfg(test)]
@@ -250,7 +256,7 @@ mod tests {
             path: Some("/no/such/program".into()),
             compute: Compute { device, ..Compute::default() },
             assets: None,
-            patience: Duration::from_secs(1),
+            timeout: Duration::from_secs(1),
         };
         let transformers_program = Some("/no/such/python".into());
         Trainers {
@@ -271,9 +277,9 @@ mod tests {
             factory(&serde_json::from_str(model).unwrap(), data, &crate::fixtures::policy())
         };
         let small = made(r#"{"family": "mlp", "hidden": [3]}"#);
-        assert!(matches!(small, NewTrainer::Made(Ok(_))));
+        assert!(matches!(small, TrainerHandle::Ready(Ok(_))));
         let own = made(r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#);
-        let NewTrainer::Awaited(thread) = own else { panic!("nothing waits for its program") };
+        let TrainerHandle::Loading(thread) = own else { panic!("nothing waits for its program") };
         let problem = thread.join().unwrap().err().unwrap().to_string();
         assert!(problem.contains("/no/such/program"), "{problem}");
     }
@@ -284,7 +290,7 @@ mod tests {
         let used = |kind, device, family: &str| {
             let model_families = vec!["mlp".to_owned(), family.to_owned()];
             let policy = Policy { model_families, ..crate::fixtures::policy() };
-            trainers(kind, device, folder.path()).used(&policy)
+            trainers(kind, device, folder.path()).probe_devices(&policy)
         };
         for family in ["cnn", "encoder"] {
             let problem = used(TrainerKind::Auto, Device::Cuda, family).unwrap_err();
@@ -313,8 +319,8 @@ mod tests {
             };
             assert_eq!(with(Device::Auto).compute().device, device);
             assert_eq!(with(Device::Cuda).compute().device, Device::Cuda);
-            assert_eq!(with(Device::Cuda).are_needed(), is_there);
-            assert!(!with(Device::Auto).are_needed());
+            assert_eq!(with(Device::Cuda).required_at_start(), is_there);
+            assert!(!with(Device::Auto).required_at_start());
         }
     }
 
@@ -322,9 +328,10 @@ mod tests {
     fn families_that_one_device_computes_are_noted_together() {
         let folder = tempfile::tempdir().unwrap();
         let noted_after = |families: &str, device: &str| {
-            let running = Running { device: device.into(), sandbox: "no network".into(), gpus: 0 };
-            note(folder.path(), families, &running);
-            noted(folder.path()).unwrap()
+            let running =
+                TrainerStatus { device: device.into(), sandbox: "no network".into(), gpus: 0 };
+            record_device(folder.path(), families, &running);
+            recorded_device(folder.path()).unwrap()
         };
         let cuda = "CUDA device 0";
         noted_after("cnn, graph", cuda);

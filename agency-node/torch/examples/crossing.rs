@@ -27,7 +27,7 @@ fn main() -> Result<(), TrainerError> {
         path: None,
         compute: Compute::default(),
         assets: None,
-        patience: Duration::from_secs(600),
+        timeout: Duration::from_secs(600),
     }));
     let mut inside = ImageTrainer::new(&model, 784, 10)?;
     let model = ModelSpec::Cnn(model);
@@ -48,7 +48,7 @@ fn seconds(
     inputs: usize,
     outputs: usize,
 ) -> Result<f64, TrainerError> {
-    let parameters = ParameterLayout::of(model, inputs, outputs).initial_parameters(1);
+    let parameters = ParameterLayout::from_model(model, inputs, outputs).initial_parameters(1);
     let value = |i: usize| ((i * 7919 % 10_007) as f32 / 10_007.0).powi(2);
     let values: Vec<f32> = (0..ROWS * inputs).map(value).collect();
     let labels: Vec<f32> = (0..ROWS).map(|i| (i % outputs.max(2)) as f32).collect();

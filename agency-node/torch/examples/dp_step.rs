@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use tch::{Device, Kind, Tensor};
 use tributary_torch::private::{
-    Network, Parameters, clipped_sum, independence, models, plain_gradient,
+    Network, Parameters, clipped_sum, models, plain_gradient, probe_independence,
 };
 use tributary_torch::{Inputs, with_threads};
 use tributary_training::numerics::clipping::ClipNorm;
@@ -40,7 +40,7 @@ fn measure_all() -> Result<(), Failure> {
     };
     let rows = || Inputs::new(vec![false; BATCH]);
     let pixels = Tensor::randn([BATCH as i64 * 784], (Kind::Float, Device::Cpu));
-    let images = rows().with_real(pixels.try_into()?, 784).with_labels(whole(10, BATCH)?);
+    let images = rows().with_floats(pixels.try_into()?, 784).with_labels(whole(10, BATCH)?);
     if wanted("cnn") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::cnn(&mut parameters)?;
@@ -53,9 +53,9 @@ fn measure_all() -> Result<(), Failure> {
     }
     if wanted("embedding") {
         let mut parameters = Parameters::new(Kind::Float, 1);
-        let network = models::emb(&mut parameters, 10_000, 128, 512, 10)?;
+        let network = models::embedding_classifier(&mut parameters, 10_000, 128, 512, 10)?;
         let inputs =
-            rows().with_whole(whole(10_000, BATCH * 32)?, 32, 0).with_labels(whole(10, BATCH)?);
+            rows().with_integers(whole(10_000, BATCH * 32)?, 32, 0).with_labels(whole(10, BATCH)?);
         measure("embedding", &network, &parameters, &inputs, microbatch.unwrap_or(64), repeats)?;
     }
     Ok(())
@@ -72,9 +72,9 @@ fn measure(
     let clip_norm = ClipNorm::new(1.0)?;
     let tensors = inputs.tensors(0, BATCH, BATCH, Device::Cpu)?;
     tch::set_num_threads(1);
-    let found = independence(network, parameters, &tensors, microbatch)?;
+    let found = probe_independence(network, parameters, &tensors, microbatch)?;
     let private = times(repeats, || {
-        Ok(clipped_sum(network, parameters, inputs, clip_norm, microbatch)?.within)
+        Ok(clipped_sum(network, parameters, inputs, clip_norm, microbatch)?.unclipped)
     })?;
     tch::set_num_threads(THREADS.get() as i32);
     let plain = times(repeats, || Ok(plain_gradient(network, parameters, &tensors)?.len()))?;
@@ -85,8 +85,8 @@ fn measure(
         parameters.dimension(),
         statistics(private),
         statistics(plain),
-        found.of_company,
-        found.of_place,
+        found.of_other_rows,
+        found.of_position,
     );
     Ok(())
 }

@@ -53,7 +53,7 @@ fn measure() -> Result<(), TrainerError> {
         let labels = vec![0.0; windows];
         let batch = Batch::new(Rows::new(&values, CONTEXT + 1)?, &labels)?;
         let private = times(repeats, || {
-            trainer.clipped_gradient_sum(&parameters, &batch, 1.0).map(|sum| sum.within)
+            trainer.clipped_gradient_sum(&parameters, &batch, 1.0).map(|sum| sum.unclipped)
         })?;
         let plain = times(repeats, || trainer.gradient_sum(&parameters, &batch).map(|s| s.len()))?;
         println!(

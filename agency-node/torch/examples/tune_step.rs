@@ -32,7 +32,7 @@ fn measure() -> Result<(), Failure> {
     let mut number = |usual: usize| arguments.next().and_then(|n| n.parse().ok()).unwrap_or(usual);
     let (records, tokens, repeats) = (number(8), number(128), number(5));
     let config = std::fs::read(folder.join("config.json"))?;
-    let network = DecoderNetwork::describe(&serde_json::from_slice(&config)?)?;
+    let network = DecoderNetwork::from_config(&serde_json::from_slice(&config)?)?;
     let file = |name: &str| -> Result<PublicFile, Failure> {
         let path = folder.join(name);
         let (bytes, sha256) = (path.metadata()?.len(), file_sha256(&path)?);
@@ -47,7 +47,8 @@ fn measure() -> Result<(), Failure> {
         resolved: Resolved { revision: None, licence: None, network, files },
     };
     let width = tokens + 1;
-    let mut trainer = PretrainedTrainer::of(&model, width, vocabulary, &Assets::new(&folder))?;
+    let mut trainer =
+        PretrainedTrainer::from_pretrained(&model, width, vocabulary, &Assets::new(&folder))?;
     let parameters = model.layout(width, vocabulary).initial_parameters(1);
     let token = |i: usize| ((i * i * 31 + 7 * i) % vocabulary) as f32;
     let values: Vec<f32> = (0..records * width).map(token).collect();

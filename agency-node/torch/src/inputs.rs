@@ -27,8 +27,8 @@ struct Column {
 /// A column's values. Integer columns also carry the value for padding rows.
 #[derive(Debug)]
 enum Values {
-    Whole(Vec<i64>, i64),
-    Real(Vec<f32>),
+    Integer(Vec<i64>, i64),
+    Float(Vec<f32>),
 }
 
 impl Inputs {
@@ -38,32 +38,32 @@ impl Inputs {
     }
 
     /// Groups the rows into the units of `batch`.
-    pub(crate) fn in_units_of(mut self, batch: &Batch<'_>) -> Self {
+    pub(crate) fn with_units_of(mut self, batch: &Batch<'_>) -> Self {
         self.units = batch.units().map(|lengths| lengths.iter().map(|n| *n as usize).collect());
         self
     }
 
     /// Makes each row a unit with its own backward pass.
-    pub(crate) fn one_by_one(mut self) -> Self {
+    pub(crate) fn with_separate_passes(mut self) -> Self {
         self.units = Some(vec![1; self.bad.len()]);
         self
     }
 
     /// Adds an integer column `[rows, width]`. Padding rows hold `filler`.
-    pub fn with_whole(mut self, values: Vec<i64>, width: usize, filler: i64) -> Self {
-        self.columns.push(Column { values: Values::Whole(values, filler), width: Some(width) });
+    pub fn with_integers(mut self, values: Vec<i64>, width: usize, filler: i64) -> Self {
+        self.columns.push(Column { values: Values::Integer(values, filler), width: Some(width) });
         self
     }
 
     /// Adds a float column `[rows, width]`. Padding rows hold zeros.
-    pub fn with_real(mut self, values: Vec<f32>, width: usize) -> Self {
-        self.columns.push(Column { values: Values::Real(values), width: Some(width) });
+    pub fn with_floats(mut self, values: Vec<f32>, width: usize) -> Self {
+        self.columns.push(Column { values: Values::Float(values), width: Some(width) });
         self
     }
 
     /// Adds one label per row. Padding rows hold `IGNORED`.
     pub fn with_labels(mut self, labels: Vec<i64>) -> Self {
-        self.columns.push(Column { values: Values::Whole(labels, IGNORED), width: None });
+        self.columns.push(Column { values: Values::Integer(labels, IGNORED), width: None });
         self
     }
 
@@ -102,10 +102,10 @@ impl Inputs {
             let width = column.width.unwrap_or(1);
             let (part, all) = (start * width..end * width, rows * width);
             let tensor = match &column.values {
-                Values::Whole(values, filler) => {
-                    Tensor::f_from_slice(&filled(&values[part], all, *filler))?
+                Values::Integer(values, filler) => {
+                    Tensor::f_from_slice(&padded(&values[part], all, *filler))?
                 }
-                Values::Real(values) => Tensor::f_from_slice(&filled(&values[part], all, 0.0))?,
+                Values::Float(values) => Tensor::f_from_slice(&padded(&values[part], all, 0.0))?,
             };
             let tensor = match column.width {
                 Some(width) => tensor.f_view([rows as i64, width as i64])?,
@@ -117,7 +117,7 @@ impl Inputs {
     }
 }
 
-fn filled<T: Copy>(values: &[T], length: usize, filler: T) -> Vec<T> {
+fn padded<T: Copy>(values: &[T], length: usize, filler: T) -> Vec<T> {
     let mut all = Vec::with_capacity(length.max(values.len()));
     all.extend_from_slice(values);
     all.resize(length, filler);
@@ -126,7 +126,7 @@ fn filled<T: Copy>(values: &[T], length: usize, filler: T) -> Vec<T> {
 
 /// Returns element `i` of the golden-ratio sequence, which covers `[0, 1)` evenly with full mantissas. It generates
 /// distinct rows for the independence probe.
-pub(crate) fn spread(i: usize) -> f64 {
+pub(crate) fn quasi_random(i: usize) -> f64 {
     ((i + 1) as f64 * 0.618_033_988_749_894_9).fract()
 }
 
@@ -137,8 +137,8 @@ mod tests {
     #[test]
     fn rows_are_cut_out_and_filled_up() {
         let inputs = Inputs::new(vec![false, true, false])
-            .with_whole(vec![1, 2, 3, 4, 5, 6], 2, -1)
-            .with_real(vec![0.5, 1.5, 2.5], 1)
+            .with_integers(vec![1, 2, 3, 4, 5, 6], 2, -1)
+            .with_floats(vec![0.5, 1.5, 2.5], 1)
             .with_labels(vec![0, 1, 2]);
         let tensors = inputs.tensors(1, 3, 3, Device::Cpu).unwrap();
         let whole = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();

@@ -5,10 +5,10 @@
 //! number.
 
 mod compute;
+mod frozen_cache;
 mod graph;
 pub mod images;
 mod inputs;
-mod kept;
 pub mod language;
 pub mod private;
 pub mod sandbox;
@@ -20,10 +20,10 @@ pub mod version;
 mod workers;
 
 pub use compute::{configure, with_threads};
+pub use frozen_cache::FrozenCache;
 pub use graph::GraphTrainer;
 pub use images::ImageTrainer;
 pub use inputs::Inputs;
-pub use kept::Kept;
 pub use language::{ClassifierTrainer, LanguageTrainer, MaskedTrainer, PretrainedTrainer};
 
 use tributary_data::Assets;
@@ -36,7 +36,7 @@ const NAME: &str = "torch";
 ///
 /// # Errors
 /// A model that does not fit the data or the job's layout, a base that is missing or of another shape, a machine
-/// whose kernels do not compute rows independently ([`TrainerError::PlaceDependent`]), or a failure of libtorch.
+/// whose kernels do not compute rows independently ([`TrainerError::PositionDependent`]), or a failure of libtorch.
 pub fn trainer(
     model: &ModelSpec,
     inputs: usize,
@@ -54,7 +54,7 @@ pub fn trainer(
         ModelSpec::Cnn(model) => Box::new(ImageTrainer::new(model, inputs, outputs)?),
         ModelSpec::Graph(model) => Box::new(GraphTrainer::new(model, inputs, outputs, assets)?),
         ModelSpec::Pretrained(model) => {
-            Box::new(PretrainedTrainer::of(model, inputs, outputs, assets)?)
+            Box::new(PretrainedTrainer::from_pretrained(model, inputs, outputs, assets)?)
         }
         // These families do not need libtorch.
         ModelSpec::Mlp(_) => Box::new(ReferenceTrainer::new(model, inputs, outputs)),
@@ -69,7 +69,7 @@ pub fn trainer(
 ///
 /// # Errors
 /// From libtorch.
-pub fn first_pass() -> Result<(), TrainerError> {
+pub fn warm_up() -> Result<(), TrainerError> {
     let image = ImageShape { height: 6, width: 6, channels: 1 };
     let images = Cnn { image, channels: vec![2], kernel: 3, pool: 2, microbatch: 2 };
     let (values, labels) = ([0.5; 2 * 36], [0.0, 1.0]);
@@ -81,12 +81,12 @@ pub fn first_pass() -> Result<(), TrainerError> {
 
 /// The first trainer made sets libtorch to one thread for the whole process: its OpenMP workers spin
 /// when threads outnumber cores, so parallelism comes from many trainers and not from within one.
-fn one_thread() {
+fn use_single_thread() {
     static ONE_THREAD: std::sync::Once = std::sync::Once::new();
     ONE_THREAD.call_once(|| tch::set_num_threads(1));
 }
 
 /// Wraps a libtorch or input error as a trainer error.
-fn failed(error: impl ToString) -> TrainerError {
+fn backend_error(error: impl ToString) -> TrainerError {
     TrainerError::Backend { trainer: NAME, message: error.to_string() }
 }

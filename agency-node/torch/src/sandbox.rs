@@ -79,8 +79,9 @@ fn filter_calls_with(
     apply: impl Fn(&[seccompiler::sock_filter]) -> Result<(), seccompiler::Error>,
 ) -> Result<String, String> {
     let calls = filter().map_err(|e| format!("cannot build the system call filter: {e}"));
-    let calls = calls
-        .and_then(|filter| apply(&filter).map_err(|e| format!("cannot apply the system call filter: {e}")));
+    let calls = calls.and_then(|filter| {
+        apply(&filter).map_err(|e| format!("cannot apply the system call filter: {e}"))
+    });
     let files = match (lock.is_enforced, lock.allows_gpu) {
         (true, false) => "no files but base models",
         (true, true) => "no files but base models, libraries and the GPU",

@@ -1,8 +1,8 @@
 //! A network with its parameters, and sums of gradients over batches of any kind of input.
 //!
 //! A row's bits must not depend on the other rows of its microbatch nor on its place among them. libtorch guarantees
-//! neither, so this machine is probed once for every network ([`independence`]); if the probe fails, rows are computed
-//! one at a time, which guarantees independence.
+//! neither, so this machine is probed once for every network ([`probe_independence`]); if the probe fails, rows are
+//! computed one at a time, which guarantees independence.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -12,28 +12,28 @@ use tributary_job::ParameterLayout;
 use tributary_training::numerics::clipping::ClipNorm;
 use tributary_training::{ClippedSum, TrainerError};
 
-use crate::compute::Chosen;
+use crate::compute::ComputeSettings;
+use crate::frozen_cache::FrozenCache;
 use crate::inputs::Inputs;
-use crate::kept::Kept;
 use crate::private::kernels::add_row;
-use crate::private::nn::VALUES;
+use crate::private::nn::SIMD_BLOCK;
 use crate::private::step::{clipped_sum, read_gradient};
-use crate::private::{Network, Parameters, PrivateError, Tape, independence, plain_gradient};
-use crate::workers::{fold, total};
+use crate::private::{Network, Parameters, PrivateError, Tape, plain_gradient, probe_independence};
+use crate::workers::{fold, sum_vectors};
 
 /// A network with its parameters.
 #[derive(Debug)]
-pub struct Core<N> {
+pub struct TrainerCore<N> {
     network: N,
     pub(crate) parameters: Parameters,
     /// Rows computed at a time.
     microbatch: usize,
-    shape: Shape,
+    shape: BatchingSpec,
 }
 
 /// Metadata that determines how a network's rows are batched.
 #[derive(Debug)]
-pub struct Shape {
+pub struct BatchingSpec {
     /// The key under which the network's probe result is cached.
     pub(crate) name: String,
     /// The job's microbatch size.
@@ -43,75 +43,77 @@ pub struct Shape {
     pub(crate) positions: usize,
 }
 
-impl<N: Network> Core<N> {
+impl<N: Network> TrainerCore<N> {
     /// A network whose trained parameters must be those that the job lays out, in that order.
     pub(crate) fn new(
         network: N,
         parameters: Parameters,
-        shape: Shape,
+        shape: BatchingSpec,
         layout: &ParameterLayout,
     ) -> Result<Self, TrainerError> {
-        let ours = parameters.trainable().map(|(_, name, value)| (name, value.size()));
-        let theirs = layout.tensors().iter().map(|tensor| {
+        let actual = parameters.trainable().map(|(_, name, value)| (name, value.size()));
+        let expected = layout.tensors().iter().map(|tensor| {
             let shape = tensor.shape.iter().map(|size| *size as i64).collect();
             (tensor.name.as_str(), shape)
         });
-        if !ours.eq(theirs) {
-            return Err(crate::failed("the network's tensors are not those of the job's layout"));
+        if !actual.eq(expected) {
+            return Err(crate::backend_error(
+                "the network's tensors are not those of the job's layout",
+            ));
         }
-        let chosen = crate::compute::chosen().microbatch;
-        let microbatch = chosen.unwrap_or(shape.microbatch as usize).max(1);
+        let configured = crate::compute::settings().microbatch;
+        let microbatch = configured.unwrap_or(shape.microbatch as usize).max(1);
         Ok(Self { network, parameters, microbatch, shape })
     }
 
     /// As [`Network::cache`].
-    pub(crate) fn cache(&self) -> Option<&Kept> {
+    pub(crate) fn cache(&self) -> Option<&FrozenCache> {
         self.network.cache()
     }
 
-    /// Runs `read` as a forward pass without gradients, and gives it the device for its tensors.
-    pub(crate) fn read<T>(
+    /// Runs `forward` as a forward pass without gradients, and gives it the device for its tensors.
+    pub(crate) fn infer<T>(
         &self,
-        read: impl FnOnce(&N, &mut Tape<'_>, Device) -> Result<T, PrivateError>,
+        forward: impl FnOnce(&N, &mut Tape<'_>, Device) -> Result<T, PrivateError>,
     ) -> Result<T, TrainerError> {
         let parameters = &self.parameters;
-        let pass = || read(&self.network, &mut Tape::plain(parameters), parameters.device());
-        no_grad(pass).map_err(crate::failed)
+        let pass = || forward(&self.network, &mut Tape::plain(parameters), parameters.device());
+        no_grad(pass).map_err(crate::backend_error)
     }
 
-    /// Applies `read` to each row separately, in order. Evaluation rounds require that a record's prediction does not
-    /// depend on other records.
-    pub(crate) fn each<T: Send>(
+    /// Applies `forward` to each row separately, in order. Evaluation rounds require that a record's prediction does
+    /// not depend on other records.
+    pub(crate) fn infer_rows<T: Send>(
         &self,
         inputs: &Inputs,
-        read: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
+        forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
-        self.in_groups(inputs, 1, read)
+        self.infer_groups(inputs, 1, forward)
     }
 
-    /// Applies `read` to groups of `size` rows, in order. The last group may be smaller.
-    pub(crate) fn in_groups<T: Send>(
+    /// Applies `forward` to groups of `size` rows, in order. The last group may be smaller.
+    pub(crate) fn infer_groups<T: Send>(
         &self,
         inputs: &Inputs,
         size: usize,
-        read: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
+        forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
         let (network, start) = (&self.network, || (self.parameters.shared(), Vec::new()));
         let parts = fold(0, inputs.len().div_ceil(size), start, |(parameters, out), group| {
             let (row, end) = (group * size, inputs.len().min((group + 1) * size));
             let tensors = inputs.tensors(row, end, end - row, parameters.device())?;
-            let value = no_grad(|| read(network, &mut Tape::plain(parameters), &tensors))?;
+            let value = no_grad(|| forward(network, &mut Tape::plain(parameters), &tensors))?;
             out.push((row, value));
             Ok::<_, PrivateError>(())
         });
-        let parts = parts.map_err(crate::failed)?.into_iter();
+        let parts = parts.map_err(crate::backend_error)?.into_iter();
         let mut all: Vec<_> = parts.flat_map(|(_, values)| values).collect();
         all.sort_by_key(|(row, _)| *row);
         Ok(all.into_iter().map(|(_, value)| value).collect())
     }
 
     /// Sum of the units' gradients, each clipped. `probe` generates distinct rows for the independence probe.
-    pub(crate) fn clipped(
+    pub(crate) fn clipped_gradient_sum(
         &self,
         inputs: &Inputs,
         clip_norm: f64,
@@ -122,11 +124,12 @@ impl<N: Network> Core<N> {
             Some(_) => self.microbatch,
             None => self.private_microbatch(probe)?,
         };
-        clipped_sum(&self.network, &self.parameters, inputs, clip_norm, rows).map_err(crate::failed)
+        clipped_sum(&self.network, &self.parameters, inputs, clip_norm, rows)
+            .map_err(crate::backend_error)
     }
 
     /// Returns the sum of the unclipped gradients.
-    pub(crate) fn plain(&self, inputs: &Inputs) -> Result<Vec<f64>, TrainerError> {
+    pub(crate) fn gradient_sum(&self, inputs: &Inputs) -> Result<Vec<f64>, TrainerError> {
         let start = || (self.parameters.shared(), vec![0.0; self.parameters.dimension()]);
         let (network, size) = (&self.network, self.microbatch);
         let count = inputs.len().div_ceil(size);
@@ -136,7 +139,9 @@ impl<N: Network> Core<N> {
                 add_row(values, 1.0, &mut sum[first..])
             })
         });
-        let sum = total(parts.map_err(crate::failed)?.into_iter().map(|(_, sum)| sum).collect());
+        let sum = sum_vectors(
+            parts.map_err(crate::backend_error)?.into_iter().map(|(_, sum)| sum).collect(),
+        );
         match sum.iter().all(|v| v.is_finite()) && !inputs.any_bad() {
             true => Ok(sum),
             false => Err(TrainerError::NonFinite),
@@ -158,47 +163,47 @@ impl<N: Network> Core<N> {
                 let tensors = inputs.tensors(first, end, end - first, device)?;
                 plain_gradient(&self.network, &self.parameters, &tensors)
             };
-            let gradients = gradients().map_err(crate::failed)?;
+            let gradients = gradients().map_err(crate::backend_error)?;
             if sums.is_empty() {
                 sums = gradients;
                 continue;
             }
             let added = sums.iter_mut().zip(gradients).try_for_each(|(sum, part)| add(sum, part));
-            added.map_err(crate::failed)?;
+            added.map_err(crate::backend_error)?;
         }
-        no_grad(|| self.parameters.add_scaled(&mut sums, factor)).map_err(crate::failed)
+        no_grad(|| self.parameters.add_scaled(&mut sums, factor)).map_err(crate::backend_error)
     }
 
     /// Returns the microbatch size for per-record clipping: at most the configured size, or 1 if this machine's kernels
     /// do not compute rows independently.
     ///
     /// # Errors
-    /// As [`independence`].
+    /// As [`probe_independence`].
     fn private_microbatch(
         &self,
         probe: impl FnOnce() -> Result<Inputs, TrainerError>,
     ) -> Result<usize, TrainerError> {
-        static FOUND: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
-        let mut found = FOUND.lock().unwrap_or_else(PoisonError::into_inner);
-        let Chosen { device, products, .. } = crate::compute::chosen();
+        static PROBED_SIZES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
+        let mut found = PROBED_SIZES.lock().unwrap_or_else(PoisonError::into_inner);
+        let ComputeSettings { device, products, .. } = crate::compute::settings();
         let name = format!("{} {} {device:?} {products:?}", self.shape.name, self.microbatch);
         if let Some(microbatch) = found.get(&name) {
             return Ok(*microbatch);
         }
         // A tensor's tail beyond whole SIMD blocks is rounded differently, and the probe may miss that.
-        let fits = |many: &usize| (many * self.shape.positions).is_multiple_of(VALUES as usize);
+        let fits = |size: &usize| (size * self.shape.positions).is_multiple_of(SIMD_BLOCK as usize);
         let microbatch = match (2..=self.microbatch).rev().find(fits) {
             None => 1,
-            Some(many) => {
+            Some(size) => {
                 let rows = probe()?;
-                let seen = || {
+                let probe_result = || {
                     // Adapters start at zero, which would hide most dependence between rows.
-                    let parameters = self.parameters.off_zero()?;
+                    let parameters = self.parameters.perturbed()?;
                     let rows = rows.tensors(0, rows.len(), rows.len(), parameters.device())?;
-                    independence(&self.network, &parameters, &rows, many)
+                    probe_independence(&self.network, &parameters, &rows, size)
                 };
-                let seen = seen().map_err(crate::failed)?;
-                if seen.of_company && seen.of_place { many } else { 1 }
+                let probe_result = probe_result().map_err(crate::backend_error)?;
+                if probe_result.of_other_rows && probe_result.of_position { size } else { 1 }
             }
         };
         found.insert(name, microbatch);

@@ -1,4 +1,4 @@
-//! One [`Trainer`] for every family of networks whose units are clipped by [`Core`].
+//! One [`Trainer`] for every family of networks whose units are clipped by [`TrainerCore`].
 //!
 //! A [`Family`] converts rows to tensors and interprets the outputs; this module has the shared logic. Parameters are
 //! loaded from the flat slice on every call, and no trained state persists between calls.
@@ -11,11 +11,11 @@ use tributary_training::{
     Batch, Batches, ClippedSum, EventLosses, Rows, TokenLosses, Trainer, TrainerError,
 };
 
+use crate::frozen_cache::FrozenCache;
 use crate::inputs::Inputs;
-use crate::kept::Kept;
 use crate::private::Network;
-use crate::unit_sums::Core;
-use crate::{NAME, failed};
+use crate::unit_sums::TrainerCore;
+use crate::{NAME, backend_error};
 
 /// The behaviour that is specific to one family of networks.
 pub trait Family: Debug + Send {
@@ -32,7 +32,7 @@ pub trait Family: Debug + Send {
     fn inputs(&self, batch: &Batch<'_>, parameters: &[f32]) -> Inputs;
 
     /// Whether [`Family::inputs`] reads the parameters, which seed token masking and dropout.
-    fn hides(&self) -> bool {
+    fn inputs_use_parameters(&self) -> bool {
         false
     }
 
@@ -40,14 +40,18 @@ pub trait Family: Debug + Send {
     fn probe_inputs(&self) -> Result<Inputs, TrainerError>;
 
     /// As [`Trainer::predict`], with the parameters already loaded.
-    fn predict(&self, _: &Core<Self::Network>, _: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+    fn predict(
+        &self,
+        _: &TrainerCore<Self::Network>,
+        _: Rows<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
         Err(TrainerError::Unsupported { trainer: NAME, what: "predict a label" })
     }
 
     /// As [`Trainer::window_losses`], with the parameters already loaded.
     fn window_losses(
         &self,
-        _: &Core<Self::Network>,
+        _: &TrainerCore<Self::Network>,
         _: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         let what = "measure a language model's losses";
@@ -57,14 +61,18 @@ pub trait Family: Debug + Send {
     /// As [`Trainer::batched_window_losses`], with the parameters already loaded.
     fn batched_window_losses(
         &self,
-        core: &Core<Self::Network>,
+        core: &TrainerCore<Self::Network>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         self.window_losses(core, rows)
     }
 
     /// As [`Trainer::next_logits`], with the parameters already loaded.
-    fn next_logits(&self, _: &Core<Self::Network>, _: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+    fn next_logits(
+        &self,
+        _: &TrainerCore<Self::Network>,
+        _: Rows<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
         Err(TrainerError::Unsupported { trainer: NAME, what: "generate text" })
     }
 
@@ -76,7 +84,7 @@ pub trait Family: Debug + Send {
     /// As [`Trainer::event_losses`], with the parameters already loaded.
     fn event_losses(
         &self,
-        _: &Core<Self::Network>,
+        _: &TrainerCore<Self::Network>,
         _: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
         let what = "compute survival losses";
@@ -87,19 +95,23 @@ pub trait Family: Debug + Send {
 /// Trains networks of one family with the settings from [`configure`](crate::configure).
 #[derive(Debug)]
 pub struct UnitTrainer<F: Family> {
-    pub(crate) core: Core<F::Network>,
+    pub(crate) core: TrainerCore<F::Network>,
     pub(crate) family: F,
 }
 
 impl<F: Family> UnitTrainer<F> {
     /// Validates a call and loads its parameters.
-    pub(crate) fn begin(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<(), TrainerError> {
+    pub(crate) fn prepare_call(
+        &mut self,
+        parameters: &[f32],
+        rows: Rows<'_>,
+    ) -> Result<(), TrainerError> {
         check_call(self.dimension(), self.family.width(), parameters, rows)?;
-        self.take(parameters)
+        self.load_parameters(parameters)
     }
 
-    fn take(&mut self, parameters: &[f32]) -> Result<(), TrainerError> {
-        self.core.parameters.set_flat(parameters).map_err(failed)
+    fn load_parameters(&mut self, parameters: &[f32]) -> Result<(), TrainerError> {
+        self.core.parameters.set_flat(parameters).map_err(backend_error)
     }
 }
 
@@ -117,7 +129,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
     }
 
     fn cache_status(&mut self) -> Result<Option<CacheStatus>, TrainerError> {
-        Ok(self.core.cache().map(Kept::status))
+        Ok(self.core.cache().map(FrozenCache::status))
     }
 
     fn allow_cache_writes(&mut self, allowed: bool) {
@@ -132,9 +144,9 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         batch: &Batch<'_>,
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
-        self.begin(parameters, batch.rows())?;
+        self.prepare_call(parameters, batch.rows())?;
         let inputs = self.family.inputs(batch, parameters);
-        self.core.clipped(&inputs, clip_norm, || self.family.probe_inputs())
+        self.core.clipped_gradient_sum(&inputs, clip_norm, || self.family.probe_inputs())
     }
 
     fn gradient_sum(
@@ -142,8 +154,8 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
-        self.begin(parameters, batch.rows())?;
-        self.core.plain(&self.family.inputs(batch, parameters))
+        self.prepare_call(parameters, batch.rows())?;
+        self.core.gradient_sum(&self.family.inputs(batch, parameters))
     }
 
     fn descend(
@@ -153,17 +165,17 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         batches: &mut dyn Batches,
     ) -> Result<bool, TrainerError> {
         check_parameters(self.dimension(), parameters)?;
-        self.take(parameters)?;
-        let mut present = Vec::new();
+        self.load_parameters(parameters)?;
+        let mut current_parameters = Vec::new();
         while let Some(batch) = batches.next()? {
             check_call(self.dimension(), self.family.width(), parameters, batch.rows())?;
-            if self.family.hides() {
-                present = self.core.parameters.flat().map_err(failed)?;
+            if self.family.inputs_use_parameters() {
+                current_parameters = self.core.parameters.flat().map_err(backend_error)?;
             }
-            let inputs = self.family.inputs(&batch, &present);
+            let inputs = self.family.inputs(&batch, &current_parameters);
             self.core.step(&inputs, learning_rate)?;
         }
-        parameters.copy_from_slice(&self.core.parameters.flat().map_err(failed)?);
+        parameters.copy_from_slice(&self.core.parameters.flat().map_err(backend_error)?);
         match parameters.iter().all(|value| value.is_finite()) {
             true => Ok(true),
             false => Err(TrainerError::NonFinite),
@@ -175,7 +187,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         parameters: &[f32],
         features: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
-        self.begin(parameters, features)?;
+        self.prepare_call(parameters, features)?;
         self.family.predict(&self.core, features)
     }
 
@@ -184,7 +196,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         parameters: &[f32],
         windows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        self.begin(parameters, windows)?;
+        self.prepare_call(parameters, windows)?;
         self.family.window_losses(&self.core, windows)
     }
 
@@ -193,7 +205,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         parameters: &[f32],
         windows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        self.begin(parameters, windows)?;
+        self.prepare_call(parameters, windows)?;
         self.family.batched_window_losses(&self.core, windows)
     }
 
@@ -203,7 +215,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         texts: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         check_parameters(self.dimension(), parameters)?;
-        self.take(parameters)?;
+        self.load_parameters(parameters)?;
         self.family.next_logits(&self.core, texts)
     }
 
@@ -216,7 +228,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
-        self.begin(parameters, batch.rows())?;
+        self.prepare_call(parameters, batch.rows())?;
         self.family.event_losses(&self.core, batch)
     }
 }

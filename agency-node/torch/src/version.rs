@@ -2,10 +2,10 @@
 //! still start.
 
 /// The libtorch version that `tch` requires.
-const NEEDED: (u64, u64) = (2, 13);
+const REQUIRED_VERSION: (u64, u64) = (2, 13);
 
 #[allow(unsafe_code, reason = "tch has no call that says libtorch's version")]
-fn loaded() -> (u64, u64) {
+fn loaded_version() -> (u64, u64) {
     unsafe extern "C" {
         fn aoti_torch_abi_version() -> u64;
     }
@@ -19,13 +19,13 @@ fn loaded() -> (u64, u64) {
 /// # Errors
 /// The version differs. The message gives both versions and the remedy.
 pub fn check() -> Result<(), String> {
-    judge(loaded())
+    check_version(loaded_version())
 }
 
-fn judge(found: (u64, u64)) -> Result<(), String> {
-    let (major, minor) = NEEDED;
+fn check_version(found: (u64, u64)) -> Result<(), String> {
+    let (major, minor) = REQUIRED_VERSION;
     match found {
-        NEEDED => Ok(()),
+        REQUIRED_VERSION => Ok(()),
         (a, b) => Err(format!(
             "found libtorch {a}.{b}, and this program needs {major}.{minor}: \
              `pip install \"torch=={major}.{minor}.*\"`, or set LIBTORCH to a folder with that version"
@@ -40,7 +40,7 @@ mod tests {
     #[test]
     fn only_the_version_that_this_was_made_for_is_taken() {
         check().unwrap();
-        let refused = judge((2, 12)).unwrap_err();
+        let refused = check_version((2, 12)).unwrap_err();
         assert!(refused.contains("found libtorch 2.12") && refused.contains("torch==2.13"));
     }
 }

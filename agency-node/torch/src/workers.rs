@@ -3,11 +3,11 @@
 //! libtorch's own threads split every operation and spin between operations. Here each thread instead computes whole
 //! microbatches, in order, and accumulates its own sum.
 
-use crate::compute::chosen;
-use crate::private::gradient::LEAST_UNITS;
+use crate::compute::settings;
+use crate::private::gradient::MIN_UNITS;
 
 /// Bytes per coordinate that a thread keeps: a sum in f64, and the gradients of a few units in f32.
-const STATE: usize = size_of::<f64>() + LEAST_UNITS * size_of::<f32>();
+const BYTES_PER_COORDINATE: usize = size_of::<f64>() + MIN_UNITS * size_of::<f32>();
 
 /// Calls `work` for each index below `count`, with the state of the assigned thread, and returns the states in order.
 /// `start` creates one state per thread, and `dimension` sizes it for the memory limit. The assignment depends only on
@@ -18,7 +18,7 @@ pub(crate) fn fold<S: Send, E: Send>(
     start: impl Fn() -> S,
     work: impl Fn(&mut S, usize) -> Result<(), E> + Sync,
 ) -> Result<Vec<S>, E> {
-    fold_on(chosen().threads_with(STATE * dimension), count, start, work)
+    fold_on(settings().threads_within_memory(BYTES_PER_COORDINATE * dimension), count, start, work)
 }
 
 fn fold_on<S: Send, E: Send>(
@@ -53,7 +53,7 @@ fn fold_on<S: Send, E: Send>(
 }
 
 /// Adds vectors of equal length in order. Returns an empty vector if there are none.
-pub(crate) fn total(parts: Vec<Vec<f64>>) -> Vec<f64> {
+pub(crate) fn sum_vectors(parts: Vec<Vec<f64>>) -> Vec<f64> {
     let mut parts = parts.into_iter();
     let mut total = parts.next().unwrap_or_default();
     let others: Vec<Vec<f64>> = parts.collect();
@@ -102,16 +102,18 @@ mod tests {
     fn the_guide_says_what_a_further_thread_takes() {
         let guide = include_str!("../../../docs/agency-it.md");
         let guide = guide.split_whitespace().collect::<Vec<_>>().join(" ");
-        let words = format!("training threads beyond the first take {STATE} bytes per parameter");
+        let words = format!(
+            "training threads beyond the first take {BYTES_PER_COORDINATE} bytes per parameter"
+        );
         assert!(guide.contains(&words), "{words}");
     }
 
     #[test]
     fn totals_are_sums() {
         let parts = |count: usize| (0..count).map(|i| vec![1.0, 2.0, i as f64]).collect::<Vec<_>>();
-        assert_eq!(total(parts(1)), [1.0, 2.0, 0.0]);
-        assert_eq!(total(parts(4)), [4.0, 8.0, 6.0]);
-        assert_eq!(total(parts(7)), [7.0, 14.0, 21.0]);
-        assert!(total(Vec::new()).is_empty());
+        assert_eq!(sum_vectors(parts(1)), [1.0, 2.0, 0.0]);
+        assert_eq!(sum_vectors(parts(4)), [4.0, 8.0, 6.0]);
+        assert_eq!(sum_vectors(parts(7)), [7.0, 14.0, 21.0]);
+        assert!(sum_vectors(Vec::new()).is_empty());
     }
 }

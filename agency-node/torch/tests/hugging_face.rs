@@ -40,7 +40,7 @@ pub(crate) fn python() -> Option<PathBuf> {
 }
 
 /// Runs the Python script on a case and returns its JSON result.
-fn told(python: &Path, kind: &str, folder: &Path, case: &Value) -> Value {
+fn run_comparison(python: &Path, kind: &str, folder: &Path, case: &Value) -> Value {
     std::fs::write(folder.join("case.json"), case.to_string()).unwrap();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(SCRIPT);
     let output = Command::new(python).arg(script).arg(kind).arg(folder).output().unwrap();
@@ -112,7 +112,7 @@ fn a_released_decoder_says_the_same_in_transformers() {
             .map(|row| row[..inputs - 1].iter().map(|v| *v as u32).collect())
             .collect();
         let case = json!({ "tokens": tokens, "logits": logits });
-        let told = told(&python, "decoder", folder.path(), &case);
+        let told = run_comparison(&python, "decoder", folder.path(), &case);
         let found = told["parameters"].as_u64().unwrap();
         assert_eq!(found, parameters.len() as u64, "no tensor was left to chance");
     }
@@ -157,7 +157,7 @@ fn a_released_encoder_says_the_same_in_transformers() {
     let mut trainer = MaskedTrainer::new(&model, 34).unwrap();
     let logits = trainer.logits(&parameters, Rows::new(&windows, 34).unwrap()).unwrap();
     let case = json!({ "tokens": tokens(&windows, 34), "logits": logits });
-    let found = told(&python, "masked", folder.path(), &case);
+    let found = run_comparison(&python, "masked", folder.path(), &case);
     assert_eq!(found["class"], "BertForMaskedLM");
     assert_eq!(found["parameters"].as_u64().unwrap(), parameters.len() as u64);
 
@@ -168,7 +168,7 @@ fn a_released_encoder_says_the_same_in_transformers() {
     let mut trainer = ClassifierTrainer::new(&model, 33, 3, &Assets::none()).unwrap();
     let probabilities = trainer.predict(&parameters, Rows::new(&windows, 33).unwrap()).unwrap();
     let case = json!({ "tokens": tokens(&windows, 33), "probabilities": probabilities });
-    told(&python, "classifier", folder.path(), &case);
+    run_comparison(&python, "classifier", folder.path(), &case);
 }
 
 const SENTENCES: [&str; 4] = [
@@ -231,12 +231,12 @@ fn a_sentence_encoder_from_its_package_gives_the_same_embeddings() {
     let parameters = model.layout(64, 1).initial_parameters(1);
     let mut windows = Vec::new();
     data.features(&[0, 1, 2, 3], &Normalisation::identity(0), &mut windows);
-    let mut means = trainer.means(&parameters, Rows::new(&windows, 64).unwrap()).unwrap();
+    let mut means = trainer.mean_embeddings(&parameters, Rows::new(&windows, 64).unwrap()).unwrap();
     for mean in means.chunks_mut(384) {
         let norm = mean.iter().map(|v| v * v).sum::<f32>().sqrt();
         mean.iter_mut().for_each(|v| *v /= norm);
     }
     let case = tempfile::tempdir().unwrap();
     let embeddings = json!({ "model": folder, "sentences": SENTENCES, "embeddings": means });
-    told(&python, "encoder", case.path(), &embeddings);
+    run_comparison(&python, "encoder", case.path(), &embeddings);
 }

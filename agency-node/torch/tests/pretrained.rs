@@ -26,7 +26,7 @@ use crate::hugging_face::python;
 /// Tokens of the small models.
 pub(crate) const TOKENS: usize = 61;
 
-pub(crate) fn told(python: &Path, what: &str, folder: &Path) -> Value {
+pub(crate) fn run_pretrained_script(python: &Path, what: &str, folder: &Path) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pretrained.py");
     let output = Command::new(python).arg(script).arg(what).arg(folder).output().unwrap();
     assert!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr));
@@ -48,9 +48,9 @@ pub(crate) fn files_in(folder: &Path) -> Vec<PublicFile> {
 }
 
 /// A job's model on the base in this folder.
-pub(crate) fn on(folder: &Path, targets: &[LoraTarget]) -> Pretrained {
+pub(crate) fn pretrained_model(folder: &Path, targets: &[LoraTarget]) -> Pretrained {
     let config = std::fs::read(folder.join("config.json")).unwrap();
-    let network = DecoderNetwork::describe(&serde_json::from_slice(&config).unwrap()).unwrap();
+    let network = DecoderNetwork::from_config(&serde_json::from_slice(&config).unwrap()).unwrap();
     let files = files_in(folder);
     Pretrained {
         base: folder.to_str().unwrap().to_owned(),
@@ -71,10 +71,10 @@ fn difference(found: &[f32], wanted: &Value) -> f64 {
 fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let made = told(&python, "make", folder.path());
+    let made = run_pretrained_script(&python, "make", folder.path());
     for (name, case) in made.as_object().unwrap() {
         let base = folder.path().join(name);
-        let model = on(&base, &LoraTarget::ALL);
+        let model = pretrained_model(&base, &LoraTarget::ALL);
         let rows: Vec<f32> = case["tokens"]
             .as_array()
             .unwrap()
@@ -86,8 +86,9 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
             .collect();
         let width = rows.len() / 3;
         let mut trainer =
-            PretrainedTrainer::of(&model, width, TOKENS, &Assets::new(&base)).unwrap();
-        let layout = ParameterLayout::of(&ModelSpec::Pretrained(model.clone()), width, TOKENS);
+            PretrainedTrainer::from_pretrained(&model, width, TOKENS, &Assets::new(&base)).unwrap();
+        let layout =
+            ParameterLayout::from_model(&ModelSpec::Pretrained(model.clone()), width, TOKENS);
         // Adapters begin as zero maps.
         let mut parameters = layout.initial_parameters(1);
         let windows = Rows::new(&rows, width).unwrap();
@@ -138,7 +139,7 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
         std::fs::write(adapters.join("case.json"), json!({ "logits": logits }).to_string())
             .unwrap();
     }
-    for (name, far) in told(&python, "load", folder.path()).as_object().unwrap() {
+    for (name, far) in run_pretrained_script(&python, "load", folder.path()).as_object().unwrap() {
         assert!(far.as_f64().unwrap() < 2e-5, "{name}: {far}");
     }
 }
@@ -149,10 +150,11 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
 fn a_record_counts_for_itself_and_only_its_answer_is_learned() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
-    told(&python, "make", folder.path());
+    run_pretrained_script(&python, "make", folder.path());
     let base = folder.path().join("llama");
-    let (model, width) = (on(&base, &[LoraTarget::Query, LoraTarget::Down]), 18);
-    let mut trainer = PretrainedTrainer::of(&model, width, TOKENS, &Assets::new(&base)).unwrap();
+    let (model, width) = (pretrained_model(&base, &[LoraTarget::Query, LoraTarget::Down]), 18);
+    let mut trainer =
+        PretrainedTrainer::from_pretrained(&model, width, TOKENS, &Assets::new(&base)).unwrap();
     let layout = model.layout(width, TOKENS);
     let parameters: Vec<f32> = layout
         .initial_parameters(1)

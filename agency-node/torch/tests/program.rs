@@ -21,7 +21,7 @@ fn process(path: &Path) -> Arc<Process> {
         path: Some(path.to_owned()),
         compute: Compute::default(),
         assets: None,
-        patience: Duration::from_secs(300),
+        timeout: Duration::from_secs(300),
     }))
 }
 
@@ -41,13 +41,13 @@ fn images(count: usize, inputs: usize) -> (Vec<f32>, Vec<f32>) {
 fn conforms() {
     let process = process(Path::new(PROGRAM));
     let (small, inputs) = model(6);
-    conformance::suite_of_two_ways(
+    conformance::suite_with_separate_unit_path(
         &|model, inputs, outputs| {
             Box::new(RemoteTrainer::open(process.clone(), model, inputs, outputs).unwrap())
         },
         &[(small, inputs, 1)],
     );
-    let running = process.running().unwrap();
+    let running = process.ensure_running().unwrap();
     assert!(running.device.contains("CPU"), "{running:?}");
     assert!(running.sandbox.contains("no network"), "{running:?}");
 }
@@ -81,12 +81,12 @@ fn wrapped(folder: &Path, script: &str) -> PathBuf {
 }
 
 /// Kibibytes of address space: enough for libtorch and not for much more.
-const LITTLE: u32 = 800_000;
+const ADDRESS_SPACE_KIB: u32 = 800_000;
 
 #[test]
 fn out_of_memory_it_costs_the_call_and_after_two_of_them_the_job() {
     let folder = tempfile::tempdir().unwrap();
-    let process = process(&wrapped(folder.path(), &format!("ulimit -v {LITTLE}")));
+    let process = process(&wrapped(folder.path(), &format!("ulimit -v {ADDRESS_SPACE_KIB}")));
     let (model, inputs) = model(28);
     let mut trainer = RemoteTrainer::open(process.clone(), &model, inputs, 1).unwrap();
     let parameters = vec![0.05; trainer.dimension()];
@@ -107,9 +107,9 @@ fn out_of_memory_it_costs_the_call_and_after_two_of_them_the_job() {
 #[test]
 fn a_program_that_cannot_work_says_why() {
     let folder = tempfile::tempdir().unwrap();
-    let missing = process(&wrapped(folder.path(), "exit 127")).running().unwrap_err();
+    let missing = process(&wrapped(folder.path(), "exit 127")).ensure_running().unwrap_err();
     assert!(missing.contains("libtorch") && missing.contains("pip install"), "{missing}");
-    let other = process(&wrapped(folder.path(), "exit 3")).running().unwrap_err();
+    let other = process(&wrapped(folder.path(), "exit 3")).ensure_running().unwrap_err();
     assert!(other.contains("ended with status 3"), "{other}");
     let by_hand = Command::new(PROGRAM).output().unwrap();
     let said = String::from_utf8_lossy(&by_hand.stderr).into_owned();

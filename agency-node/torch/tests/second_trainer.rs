@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tributary_data::{Assets, PADDING, only_read};
+use tributary_data::{Assets, PADDING, input_only_token};
 use tributary_job::family::transformers::{Architecture, PinnedBase, Pixels, Task};
 use tributary_job::family::{ImageShape, LoraSpec, LoraTarget, ModelSpec, Transformers};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, TextSpec, TokenizerSpec};
@@ -29,7 +29,7 @@ use tributary_training::trainers::{Footprint, transformers};
 use tributary_training::{Batch, ClippedSum, Compute, Rows, Trainer, TrainerError, conformance};
 
 use crate::hugging_face::python;
-use crate::pretrained::{TOKENS, files_in, on, told};
+use crate::pretrained::{TOKENS, files_in, pretrained_model, run_pretrained_script};
 
 const CONTEXT: usize = 20;
 
@@ -69,7 +69,7 @@ fn fixture() -> Option<&'static Fixture> {
         );
         std::fs::write(folder.join("trainer"), launcher).unwrap();
         std::fs::set_permissions(folder.join("trainer"), PermissionsExt::from_mode(0o755)).unwrap();
-        told(&python, "make", &folder);
+        run_pretrained_script(&python, "make", &folder);
         let architectures = run_script(&python, "make", &folder);
         Some(Fixture { python, folder, architectures })
     };
@@ -83,7 +83,7 @@ impl Fixture {
             path: Some(self.folder.join("trainer")),
             compute,
             assets: Some(self.folder.clone()),
-            patience: Duration::from_secs(300),
+            timeout: Duration::from_secs(300),
         }
     }
 
@@ -134,7 +134,10 @@ impl Fixture {
 
     /// A job on one of the decoders that the libtorch trainer also supports.
     fn decoder_job(&self, name: &str) -> (ModelSpec, DataSpec) {
-        (ModelSpec::Pretrained(on(&self.folder.join(name), &LoraTarget::ALL)), data(Task::Causal))
+        (
+            ModelSpec::Pretrained(pretrained_model(&self.folder.join(name), &LoraTarget::ALL)),
+            data(Task::Causal),
+        )
     }
 }
 
@@ -174,7 +177,7 @@ fn records(data: &DataSpec) -> (Vec<Vec<f32>>, Vec<f32>) {
             match data.text {
                 None => token as f32 / TOKENS as f32,
                 Some(_) if place >= width - 2 * number => PADDING,
-                Some(_) if !data.has_label() && place <= number => only_read(token),
+                Some(_) if !data.has_label() && place <= number => input_only_token(token),
                 Some(_) => token as f32,
             }
         };
@@ -184,7 +187,7 @@ fn records(data: &DataSpec) -> (Vec<Vec<f32>>, Vec<f32>) {
 }
 
 fn layout((model, data): &(ModelSpec, DataSpec)) -> ParameterLayout {
-    ParameterLayout::of(model, data.input_width(), data.output_width())
+    ParameterLayout::from_model(model, data.input_width(), data.output_width())
 }
 
 /// Adapters away from zero.
@@ -210,7 +213,7 @@ fn relative_error(found: &[f64], expected: &[f64]) -> f64 {
 fn both_trainers_compute_the_same_sums_losses_and_logits() {
     let Some(fixture) = fixture() else { return };
     let process = fixture.process(Compute::default());
-    let sandbox = process.running().unwrap().sandbox;
+    let sandbox = process.ensure_running().unwrap().sandbox;
     assert!(sandbox.starts_with("no network, no other programs"), "{sandbox}");
     for name in ["gpt2", "llama", "llama3", "mistral", "qwen2", "qwen3"] {
         let job = fixture.decoder_job(name);
@@ -235,7 +238,7 @@ fn both_trainers_compute_the_same_sums_losses_and_logits() {
                 trainer.next_logits(&parameters, Rows::new(&[5.0, 9.0, 4.0], 3).unwrap()).unwrap();
             (losses, logits.into_iter().map(f64::from).collect::<Vec<_>>())
         });
-        assert_eq!((found.0.tokens, found.0.right), (expected.0.tokens, expected.0.right));
+        assert_eq!((found.0.tokens, found.0.correct), (expected.0.tokens, expected.0.correct));
         assert!(
             (found.0.nats / expected.0.nats - 1.0).abs() < 1e-5
                 && relative_error(&found.1, &expected.1) < 1e-4
@@ -413,7 +416,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
     let (process, job) = (fixture.process(Compute::default()), fixture.job("olmo2", None));
     let other = fixture.folder.join("gpt2/model.safetensors");
     let outside = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
-    let is_locked = process.running().unwrap().sandbox.contains("no files");
+    let is_locked = process.ensure_running().unwrap().sandbox.contains("no files");
     let changes: [(Change<'_>, &str); 5] = [
         (&|request| request.allowed_types = Some(vec!["llama".into()]), "transformers_model_types"),
         (

@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-use tributary_job::model::label_scale::MOST_LABELS;
+use tributary_job::model::label_scale::MAX_LABELS;
 
-pub use tributary_data::sums::{GROUP, MICROBATCH};
+pub use tributary_data::sums::{MICROBATCH, SUM_GROUP_ROWS};
 
 use crate::trainer::TrainerError;
 
@@ -80,7 +80,7 @@ impl<'a> Batch<'a> {
     /// # Errors
     /// [`TrainerError::LabelCount`] if there are not as many labels as rows, or twice as many.
     pub fn new(rows: Rows<'a>, labels: &'a [f32]) -> Result<Self, TrainerError> {
-        if rows.len() != labels.len() && rows.len() * MOST_LABELS != labels.len() {
+        if rows.len() != labels.len() && rows.len() * MAX_LABELS != labels.len() {
             return Err(TrainerError::LabelCount { rows: rows.len(), labels: labels.len() });
         }
         Ok(Self { rows, labels, units: None })

@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use crate::trainer::KEPT_BYTES;
+use crate::trainer::MAX_CACHE_BYTES;
 
 /// Counters of a trainer's cache. They depend on the records and must not leave the agency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,9 +38,9 @@ struct Store<K, V> {
 }
 
 impl<K, V> Default for RecordCache<K, V> {
-    /// A cache of at most [`KEPT_BYTES`].
+    /// A cache of at most [`MAX_CACHE_BYTES`].
     fn default() -> Self {
-        Self::new(KEPT_BYTES as usize)
+        Self::new(MAX_CACHE_BYTES as usize)
     }
 }
 

@@ -18,15 +18,15 @@ use tributary_job::family::EncoderKind;
 const MAX_HEADER: u64 = 100_000_000;
 
 /// Current tensor name suffixes, each with its equivalent in the original TensorFlow checkpoints.
-const OLDER: [(&str, &str); 2] =
+const LEGACY_SUFFIXES: [(&str, &str); 2] =
     [("LayerNorm.weight", "LayerNorm.gamma"), ("LayerNorm.bias", "LayerNorm.beta")];
 
 /// A checkpoint in one file or in several shards.
 #[derive(Debug)]
-pub struct Checkpoint(Vec<Part>);
+pub struct Checkpoint(Vec<Shard>);
 
 #[derive(Debug)]
-struct Part {
+struct Shard {
     path: PathBuf,
     file: File,
     /// Byte offset of the tensor data.
@@ -40,7 +40,7 @@ impl Checkpoint {
     /// # Errors
     /// Names the file that cannot be read or is not safetensors.
     pub fn open(paths: &[PathBuf]) -> Result<Self, String> {
-        paths.iter().map(|path| Part::open(path)).collect::<Result<_, _>>().map(Self)
+        paths.iter().map(|path| Shard::open(path)).collect::<Result<_, _>>().map(Self)
     }
 
     /// Reads the first tensor that matches one of `names`, in row-major order.
@@ -51,44 +51,46 @@ impl Checkpoint {
         for name in names {
             for part in &self.0 {
                 if let Some(info) = part.header.info(name) {
-                    return part.read(name, info, shape).map_err(|problem| part.refuse(problem));
+                    return part
+                        .read(name, info, shape)
+                        .map_err(|problem| part.format_error(problem));
                 }
             }
         }
         let all: Vec<String> = self.0.iter().flat_map(|part| part.header.offset_keys()).collect();
         let all: Vec<&str> = all.iter().map(String::as_str).collect();
-        let problem = missing(names.first().map_or("", String::as_str), &all);
-        Err(self.0.first().map_or(problem.clone(), |part| part.refuse(problem)))
+        let problem = missing_tensor_message(names.first().map_or("", String::as_str), &all);
+        Err(self.0.first().map_or(problem.clone(), |part| part.format_error(problem)))
     }
 }
 
-impl Part {
+impl Shard {
     fn open(path: &Path) -> Result<Self, String> {
-        let refuse = |problem: String| refused(path, problem);
+        let refuse = |problem: String| format_checkpoint_error(path, problem);
         let mut file = File::open(path).map_err(|e| refuse(e.to_string()))?;
         let mut length = [0; 8];
-        let foreign = |why: String| refuse(format!("not a safetensors file: {why}"));
-        file.read_exact(&mut length).map_err(|e| foreign(e.to_string()))?;
+        let not_safetensors = |why: String| refuse(format!("not a safetensors file: {why}"));
+        file.read_exact(&mut length).map_err(|e| not_safetensors(e.to_string()))?;
         let length = u64::from_le_bytes(length);
         if length > MAX_HEADER {
-            return Err(foreign("no header".to_owned()));
+            return Err(not_safetensors("no header".to_owned()));
         }
         let mut header = vec![0; length as usize];
-        file.read_exact(&mut header).map_err(|e| foreign(e.to_string()))?;
+        file.read_exact(&mut header).map_err(|e| not_safetensors(e.to_string()))?;
         let header: Metadata =
-            serde_json::from_slice(&header).map_err(|e| foreign(e.to_string()))?;
-        let (there, told) =
+            serde_json::from_slice(&header).map_err(|e| not_safetensors(e.to_string()))?;
+        let (file_bytes, data_bytes) =
             (file.metadata().map_err(|e| refuse(e.to_string()))?.len(), header.data_len());
-        if there != 8 + length + told as u64 {
-            return Err(foreign(format!(
-                "it has {there} bytes, but its header declares {told} bytes of tensor data"
+        if file_bytes != 8 + length + data_bytes as u64 {
+            return Err(not_safetensors(format!(
+                "it has {file_bytes} bytes, but its header declares {data_bytes} bytes of tensor data"
             )));
         }
         Ok(Self { path: path.to_owned(), file, start: 8 + length, header })
     }
 
-    fn refuse(&self, problem: String) -> String {
-        refused(&self.path, problem)
+    fn format_error(&self, problem: String) -> String {
+        format_checkpoint_error(&self.path, problem)
     }
 
     fn read(&self, name: &str, info: &TensorInfo, wanted: &[usize]) -> Result<Vec<f32>, String> {
@@ -133,7 +135,7 @@ impl Part {
 
 /// Formats an error about a checkpoint. Control characters are replaced, because tensor names come from the file and
 /// the message is printed to a terminal.
-fn refused(path: &Path, problem: String) -> String {
+fn format_checkpoint_error(path: &Path, problem: String) -> String {
     format!("checkpoint {}: {problem}", path.display()).replace(char::is_control, " ")
 }
 
@@ -148,22 +150,22 @@ pub fn read(
     wanted: &[(String, Vec<usize>)],
 ) -> Result<Vec<Vec<f32>>, String> {
     let file = Checkpoint::open(&[path.to_owned()])?;
-    wanted.iter().map(|(name, shape)| file.tensor(&spellings(name, kind), shape)).collect()
+    wanted.iter().map(|(name, shape)| file.tensor(&candidate_names(name, kind), shape)).collect()
 }
 
 /// Possible names of a tensor, the usual one first.
-fn spellings(name: &str, kind: EncoderKind) -> Vec<String> {
-    let older = OLDER.iter().find_map(|(now, then)| {
+fn candidate_names(name: &str, kind: EncoderKind) -> Vec<String> {
+    let older = LEGACY_SUFFIXES.iter().find_map(|(now, then)| {
         let module = name.strip_suffix(now)?;
         Some(format!("{module}{then}"))
     });
     let names = std::iter::once(kind.name(name)).chain(older);
-    names.flat_map(|name| [name.clone(), format!("{}{name}", kind.inside())]).collect()
+    names.flat_map(|name| [name.clone(), format!("{}{name}", kind.name_prefix())]).collect()
 }
 
 /// Formats the error for a missing tensor, and suggests the closest of `names`.
-fn missing(wanted: &str, names: &[&str]) -> String {
-    let distance = |name: &str| unlike(wanted, without_root(name));
+fn missing_tensor_message(wanted: &str, names: &[&str]) -> String {
+    let distance = |name: &str| name_distance(wanted, strip_model_prefix(name));
     match names.iter().copied().min_by_key(|&name| (distance(name), name)) {
         Some(nearest) => format!("has no tensor {wanted}; the nearest name in it is {nearest}"),
         None => format!("has no tensor {wanted}, nor any other"),
@@ -171,14 +173,14 @@ fn missing(wanted: &str, names: &[&str]) -> String {
 }
 
 /// Strips the prefix that a tensor name has when the encoder is part of a larger model.
-fn without_root(name: &str) -> &str {
+fn strip_model_prefix(name: &str) -> &str {
     let roots = [EncoderKind::Bert, EncoderKind::Roberta, EncoderKind::Distilbert].iter();
-    roots.filter_map(|kind| name.strip_prefix(kind.inside())).next().unwrap_or(name)
+    roots.filter_map(|kind| name.strip_prefix(kind.name_prefix())).next().unwrap_or(name)
 }
 
 /// Length of the longer name without the common prefix and suffix: names of tensors are paths, which differ in a number or
 /// a part.
-fn unlike(a: &str, b: &str) -> usize {
+fn name_distance(a: &str, b: &str) -> usize {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     let same = |(a, b): &(&u8, &u8)| a.eq_ignore_ascii_case(b);
     let begin = a.iter().zip(b).take_while(same).count();

@@ -1,8 +1,8 @@
 //! The contract between a node and the trainer that computes its gradients.
 //!
 //! A trainer holds no parameters and no randomness between calls: every call is a pure function of its arguments. Its
-//! per-record cache (at most [`KEPT_BYTES`]) saves time and leaves results bit-identical. A trainer must not depend on
-//! noise, budgets or peers.
+//! per-record cache (at most [`MAX_CACHE_BYTES`]) saves time and leaves results bit-identical. A trainer must not
+//! depend on noise, budgets or peers.
 
 use tributary_data::Dataset;
 use tributary_data::sparse::SparseRows;
@@ -12,13 +12,13 @@ use tributary_job::Normalisation;
 
 use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
-use crate::chosen::ChosenUnits;
+use crate::selected_units::SelectedUnits;
 
 /// Maximum total size in bytes of the per-record caches of a process's trainers.
-pub const KEPT_BYTES: u64 = 1 << 29;
+pub const MAX_CACHE_BYTES: u64 = 1 << 29;
 
 /// Windows that [`Trainer::batched_window_losses`] may compute together.
-pub const WINDOWS_AT_ONCE: usize = 16;
+pub const WINDOW_BATCH_SIZE: usize = 16;
 
 /// Computes gradients and predictions of one model family from a flat parameter vector.
 ///
@@ -86,7 +86,7 @@ pub trait Trainer: Send {
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
     /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] are supported.
-    fn sums_tables(&self) -> bool {
+    fn supports_table_sums(&self) -> bool {
         false
     }
 
@@ -99,7 +99,7 @@ pub trait Trainer: Send {
         &mut self,
         _parameters: &[f32],
         (_table, _norm): (&Dataset, &Normalisation),
-        _units: &ChosenUnits,
+        _units: &SelectedUnits,
         _clip_norm: f64,
     ) -> Result<Option<ClippedSum>, TrainerError> {
         Ok(None)
@@ -113,7 +113,7 @@ pub trait Trainer: Send {
     fn table_counts(
         &mut self,
         _table: &Dataset,
-        _units: &ChosenUnits,
+        _units: &SelectedUnits,
         _clip_norm: f64,
     ) -> Result<Option<Vec<f64>>, TrainerError> {
         Ok(None)
@@ -207,9 +207,9 @@ pub trait Trainer: Send {
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
 
-    /// As [`Trainer::window_losses`], for pooled data. Up to [`WINDOWS_AT_ONCE`] adjacent windows may be batched, which
-    /// is fastest when their lengths are similar. The last bits of a window's losses then depend on the other windows,
-    /// so nothing derived from them may leave an agency.
+    /// As [`Trainer::window_losses`], for pooled data. Up to [`WINDOW_BATCH_SIZE`] adjacent windows may be batched,
+    /// which is fastest when their lengths are similar. The last bits of a window's losses then depend on the other
+    /// windows, so nothing derived from them may leave an agency.
     ///
     /// # Errors
     /// As [`Trainer::window_losses`].
@@ -243,10 +243,12 @@ pub trait Trainer: Send {
         windows: Rows<'_>,
     ) -> Result<TokenLosses, TrainerError> {
         let mut total = TokenLosses::default();
-        for TokenLosses { nats, tokens, right } in self.window_losses(parameters, windows)? {
+        for TokenLosses { nats, tokens, correct: right } in
+            self.window_losses(parameters, windows)?
+        {
             total.nats += nats;
             total.tokens += tokens;
-            total.right += right;
+            total.correct += right;
         }
         Ok(total)
     }
@@ -275,7 +277,7 @@ pub trait Trainer: Send {
 /// A source of successive batches for gradient descent.
 pub trait Batches {
     /// Maximum number of records in a batch.
-    fn most_rows(&self) -> usize;
+    fn max_rows(&self) -> usize;
 
     /// Returns the next batch, or `None` after the last.
     ///
@@ -308,7 +310,7 @@ pub struct EventLosses {
     /// Number of records whose outcome at the end of the last interval is known.
     pub known: u64,
     /// Number of known outcomes that the model predicted correctly.
-    pub right: u64,
+    pub correct: u64,
 }
 
 /// Losses over the tokens of some windows.
@@ -319,7 +321,7 @@ pub struct TokenLosses {
     /// Number of target tokens: next tokens or masked tokens.
     pub tokens: u64,
     /// Number of target tokens that the model ranked first.
-    pub right: u64,
+    pub correct: u64,
 }
 
 /// A sum of clipped gradients.
@@ -331,13 +333,13 @@ pub struct ClippedSum {
     /// depends on the records and must never leave the agency.
     pub non_finite: usize,
     /// Number of units whose gradient was finite and within the clip norm. It is as sensitive as the sum.
-    pub within: usize,
+    pub unclipped: usize,
 }
 
 impl ClippedSum {
     /// Returns the sum over no units.
     pub fn zeros(dimension: usize) -> Self {
-        Self { sum: vec![0.0; dimension], non_finite: 0, within: 0 }
+        Self { sum: vec![0.0; dimension], non_finite: 0, unclipped: 0 }
     }
 }
 
@@ -412,7 +414,7 @@ pub enum TrainerError {
         "trainer {trainer}: on this machine a record's gradient depends on its position in the batch, which breaks \
          the privacy bound; use the reference trainer"
     )]
-    PlaceDependent {
+    PositionDependent {
         /// [`Trainer::name`] of the implementation.
         trainer: &'static str,
     },

@@ -21,7 +21,7 @@ use tributary_control_plane::data_dir::DataDir;
 use tributary_daemon::process;
 use tributary_process::eprintln_hint;
 
-use self::target::Anywhere;
+use self::target::WithTarget;
 
 /// The function that runs the service for `aggregator serve`. The program passes it in, so that the commands do not
 /// depend on the code that runs rounds.
@@ -67,13 +67,13 @@ pub struct Cli {
 }
 
 #[derive(Debug, clap::Args)]
-struct Dir {
+struct DataDirArg {
     /// Directory with keys, state and configuration, made by `aggregator init`.
     #[arg(long, env = "TRIBUTARY_AGGREGATOR_DIR", value_name = "DIR")]
     data_dir: PathBuf,
 }
 
-impl Dir {
+impl DataDirArg {
     /// Opens the data directory, which must exist.
     fn open(&self) -> anyhow::Result<DataDir> {
         DataDir::open(&self.data_dir)
@@ -85,13 +85,13 @@ enum Command {
     /// Create a data directory: certificate authority, signing key, configuration.
     Init(administration::init::Init),
     /// Run the service until SIGTERM or Ctrl-C.
-    Serve(Dir),
+    Serve(DataDirArg),
     /// Check that the service can start with its configuration, keys, files and ports.
-    CheckConfig(Dir),
+    CheckConfig(DataDirArg),
     /// Show the service's state, the connected agencies and the jobs. Exit code 1 if the service is not running.
     Status {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Print JSON.
         #[arg(long)]
         json: bool,
@@ -106,10 +106,10 @@ enum Command {
     Roster(members::invite::ShowRoster),
     /// Enrol agencies.
     #[command(alias = "enroll")]
-    Enrol(Anywhere<members::node::Enrol>),
+    Enrol(WithTarget<members::node::Enrol>),
     /// List the enrolled agencies, or revoke one.
     #[command(visible_alias = "agency")]
-    Node(Anywhere<members::node::Node>),
+    Node(WithTarget<members::node::Node>),
     /// Grant or revoke user roles.
     #[command(subcommand)]
     Role(members::role::RoleCommand),
@@ -126,21 +126,21 @@ enum Command {
     #[command(subcommand)]
     Keys(administration::keys::KeysCommand),
     /// Submit and monitor jobs.
-    Job(Anywhere<research::job::JobCommand>),
+    Job(WithTarget<research::job::JobCommand>),
     /// Export models, alone or as signed releases.
-    Model(Anywhere<research::model::Model>),
+    Model(WithTarget<research::model::Model>),
     /// Show whether a job's model is fair to groups of people, and write a job that repairs it.
-    Fairness(Anywhere<research::fairness::FairnessCommand>),
+    Fairness(WithTarget<research::fairness::FairnessCommand>),
     /// Show the provenance of a model or answer: its datasets, their terms of use and their approvals.
     Lineage(research::lineage::LineageArgs),
     /// Search the catalogue of the agencies' datasets.
     #[command(alias = "catalog")]
-    Catalogue(Anywhere<research::catalogue::Catalogue>),
+    Catalogue(WithTarget<research::catalogue::Catalogue>),
     /// Create and manage projects, whose work only their members can see.
-    Project(Anywhere<research::project::ProjectCommand>),
+    Project(WithTarget<research::project::ProjectCommand>),
     /// Ask agencies to approve a study, which covers many jobs and queries, and track their decisions.
     #[command(alias = "access")]
-    Study(Anywhere<research::access::Access>),
+    Study(WithTarget<research::study::StudyCommand>),
     /// Run an SQL query over a dataset at several agencies.
     ///
     /// Each agency aggregates its own rows. Only the sum over all agencies is unmasked, with noise that limits what it
@@ -157,7 +157,7 @@ enum Command {
     /// Estimate Kaplan-Meier curves by group, with bands and a log-rank test.
     Survival(research::query::RemoteAnalysis<tributary_statistics::SurvivalArgs>),
     /// List notifications about your studies and jobs, and choose where they are mailed.
-    Notifications(Anywhere<members::notifications::Notifications>),
+    Notifications(WithTarget<members::notifications::Notifications>),
     /// Open the portal in your browser, signed in with your role.
     Portal(members::portal::Portal),
     /// Export or verify the aggregator's audit log.
@@ -165,7 +165,7 @@ enum Command {
     Audit(administration::audit::Audit),
     /// Manage notification targets: files, syslog, webhooks, mail and programs.
     #[command(subcommand)]
-    Follow(tributary_daemon::follow::Command<Dir>),
+    Follow(tributary_daemon::notifications::Command<DataDirArg>),
     /// Copy the state while the service runs, or restore a copy.
     #[command(subcommand)]
     Backup(administration::backup::Backup),
@@ -228,9 +228,9 @@ impl Cli {
                 let config = dir.config()?;
                 dir.identity()?;
                 tributary_control_plane::identity::trust::check(&dir, &config)?;
-                let of_servers = administration::check::servers(&dir, &config).await?;
+                let store_warnings = administration::check::check_stores(&dir, &config).await?;
                 for warning in
-                    of_servers.into_iter().chain(administration::check::check(&dir, &config)?)
+                    store_warnings.into_iter().chain(administration::check::check(&dir, &config)?)
                 {
                     eprintln_hint!("warning: {warning}");
                 }
@@ -308,7 +308,7 @@ mod tests {
         {
             let cli = Cli::try_parse_from(format!("aggregator {line}").split(' ')).unwrap();
             let Command::Job(group) = cli.command else { panic!("{line}") };
-            assert_eq!(group.target.option(), "--identity ada", "{line}");
+            assert_eq!(group.target.to_cli_option(), "--identity ada", "{line}");
         }
     }
 

@@ -1,28 +1,32 @@
 //! Prints command output as text, or as JSON with `--json`.
 
 use serde::Serialize;
-use tributary_render::{Section, in_lines};
+use tributary_render::{Section, format_sections};
 
 /// Prints one item as a line of JSON, or prints its `sections` as text.
-pub(super) fn one(json: bool, it: &impl Serialize, sections: &[Section]) -> anyhow::Result<()> {
+pub(super) fn print_item(
+    json: bool,
+    item: &impl Serialize,
+    sections: &[Section],
+) -> anyhow::Result<()> {
     match json {
-        true => println!("{}", serde_json::to_string(it)?),
-        false => print!("{}", tributary_process::hints::spell(&in_lines(sections))),
+        true => println!("{}", serde_json::to_string(item)?),
+        false => print!("{}", tributary_process::hints::spell(&format_sections(sections))),
     }
     Ok(())
 }
 
 /// Prints a list as indented JSON or as text. `format_item` must end each item with a newline.
-pub(super) fn each<T: Serialize>(
+pub(super) fn print_list<T: Serialize>(
     json: bool,
-    all: &[T],
-    words: fn(&T) -> String,
+    items: &[T],
+    format_item: fn(&T) -> String,
 ) -> anyhow::Result<()> {
     match json {
-        true => println!("{}", serde_json::to_string_pretty(all)?),
-        false => {
-            all.iter().for_each(|one| print!("{}", tributary_process::hints::spell(&words(one))))
-        }
+        true => println!("{}", serde_json::to_string_pretty(items)?),
+        false => items
+            .iter()
+            .for_each(|item| print!("{}", tributary_process::hints::spell(&format_item(item)))),
     }
     Ok(())
 }

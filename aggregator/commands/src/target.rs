@@ -15,7 +15,7 @@ const HEADING: &str = "Which aggregator";
 
 /// A group of commands that work with a local or a remote aggregator.
 #[derive(Debug, clap::Args)]
-pub(super) struct Anywhere<C: clap::Subcommand> {
+pub(super) struct WithTarget<C: clap::Subcommand> {
     #[command(flatten)]
     pub(super) target: TargetArgs,
     #[command(subcommand)]
@@ -44,9 +44,10 @@ struct TargetOptions {
 impl FromArgMatches for TargetArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let TargetOptions { data_dir, identity } = TargetOptions::from_arg_matches(matches)?;
-        let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let is_on_command_line = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         // A data directory on the command line overrides an identity from the environment.
-        let identity = identity.filter(|_| is_typed("identity") || !is_typed("data_dir"));
+        let identity =
+            identity.filter(|_| is_on_command_line("identity") || !is_on_command_line("data_dir"));
         Ok(Self { data_dir, identity })
     }
 
@@ -70,7 +71,7 @@ impl TargetArgs {
     pub(super) async fn open(&self) -> anyhow::Result<Client> {
         match (&self.identity, &self.data_dir) {
             (Some(folder), _) => Client::open(folder).await,
-            (None, Some(dir)) => Client::here(DataDir::open(dir)?).await,
+            (None, Some(dir)) => Client::open_local(DataDir::open(dir)?).await,
             (None, None) => bail!(
                 "give --data-dir DIR on the aggregator's machine, or --identity DIR elsewhere (`aggregator connect` \
                  creates one)"
@@ -79,13 +80,13 @@ impl TargetArgs {
     }
 
     /// Opens the data directory if the command addresses a local aggregator.
-    pub(super) fn here(&self) -> anyhow::Result<Option<DataDir>> {
+    pub(super) fn local_data_dir(&self) -> anyhow::Result<Option<DataDir>> {
         let dir = self.data_dir.as_ref().filter(|_| self.identity.is_none());
         dir.map(|dir| DataDir::open(dir)).transpose()
     }
 
     /// Returns the option that makes another command address the same aggregator.
-    pub(super) fn option(&self) -> String {
+    pub(super) fn to_cli_option(&self) -> String {
         match (&self.identity, &self.data_dir) {
             (Some(folder), _) => format!("--identity {}", quoted(folder)),
             (None, Some(dir)) => format!("--data-dir {}", quoted(dir)),
@@ -102,8 +103,8 @@ mod tests {
     fn the_option_names_the_place_that_is_opened() {
         let (data_dir, identity) = (Some(PathBuf::from("/srv/agg 1")), Some(PathBuf::from("ada")));
         let here = TargetArgs { data_dir: data_dir.clone(), identity: None };
-        assert_eq!(here.option(), "--data-dir '/srv/agg 1'");
+        assert_eq!(here.to_cli_option(), "--data-dir '/srv/agg 1'");
         // As in `open`, an identity comes first.
-        assert_eq!(TargetArgs { data_dir, identity }.option(), "--identity ada");
+        assert_eq!(TargetArgs { data_dir, identity }.to_cli_option(), "--identity ada");
     }
 }

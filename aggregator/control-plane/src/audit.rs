@@ -12,8 +12,8 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 use tributary_ledger::{Chain, Entry, Head, verify_lines};
 use tributary_secagg::{Identity, VerifyingKey};
-use tributary_store::{Occasion, Store, StoreError, UnnotedAnswer};
-use tributary_value::calendar::utc;
+use tributary_store::{PendingEvent, Store, StoreError, UnloggedAnswer};
+use tributary_value::calendar::format_utc;
 
 use crate::data_dir::DataDir;
 use crate::unix_now;
@@ -22,12 +22,12 @@ use crate::unix_now;
 pub const SERVICE: &str = "service";
 
 /// Prefix of the name of the condition that an agency is disconnected. It is stored and read back: never reword it.
-pub(crate) const AWAY: &str = "away ";
+pub(crate) const AWAY_PREFIX: &str = "away ";
 
 /// An event in the audit log.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
-pub enum Act {
+pub enum AuditEvent {
     /// The service started.
     ServiceStarted {
         /// Its version.
@@ -340,24 +340,30 @@ pub enum Act {
     },
 }
 
-impl Act {
+impl AuditEvent {
     /// Returns the deduplication key of an event that must be logged only once, however many processes detect it.
-    pub(crate) fn occasion(&self) -> Option<Occasion> {
+    pub(crate) fn occasion(&self) -> Option<PendingEvent> {
         Some(match self {
-            Self::JobEnded { job, .. } => Occasion::JobEnd(job.clone()),
+            Self::JobEnded { job, .. } => PendingEvent::JobEnd(job.clone()),
             Self::AccessDecided { study, agency, answer } => {
                 let study = hex::decode(study).ok()?.try_into().ok()?;
                 let (agency, answer) = (agency.clone(), (*answer).to_owned());
-                Occasion::Answer(UnnotedAnswer { study, agency, answer })
+                PendingEvent::Answer(UnloggedAnswer { study, agency, answer })
             }
             Self::DatasetWithdrawn { agency, dataset } => {
-                Occasion::Withdrawal(agency.clone(), dataset.clone())
+                PendingEvent::Withdrawal(agency.clone(), dataset.clone())
             }
-            Self::JobWaits { job, stage, .. } => Occasion::Begins(format!("waits {stage} {job}")),
-            Self::AgencyAway { agency, .. } => Occasion::Begins(format!("{AWAY}{agency}")),
-            Self::AgencyBack { agency } => Occasion::Ends(format!("{AWAY}{agency}")),
+            Self::JobWaits { job, stage, .. } => {
+                PendingEvent::ConditionStart(format!("waits {stage} {job}"))
+            }
+            Self::AgencyAway { agency, .. } => {
+                PendingEvent::ConditionStart(format!("{AWAY_PREFIX}{agency}"))
+            }
+            Self::AgencyBack { agency } => {
+                PendingEvent::ConditionEnd(format!("{AWAY_PREFIX}{agency}"))
+            }
             Self::CertificateEnds { whose, ends } => {
-                Occasion::Begins(format!("ends {ends} {whose}"))
+                PendingEvent::ConditionStart(format!("ends {ends} {whose}"))
             }
             _ => return None,
         })
@@ -382,7 +388,7 @@ impl Actor {
     /// # Errors
     /// If the directory has no readable signing key.
     pub fn local(dir: &DataDir) -> anyhow::Result<Self> {
-        let by = format!("local/{}", tributary_process::operator());
+        let by = format!("local/{}", tributary_process::describe_account());
         Ok(Self::new(Arc::new(dir.identity()?), by))
     }
 
@@ -395,17 +401,17 @@ impl Actor {
     ///
     /// # Errors
     /// If it cannot be made durable.
-    pub async fn note(&self, store: &Store, event: Act) -> Result<(), StoreError> {
+    pub async fn log_event(&self, store: &Store, event: AuditEvent) -> Result<(), StoreError> {
         let occasion = event.occasion();
-        self.note_with(store, event, occasion).await.map(drop)
+        self.log_event_once(store, event, occasion).await.map(drop)
     }
 
     /// Marks `occasion` as logged and appends the event in one transaction. Returns false if there was nothing to mark.
-    pub(crate) async fn note_with(
+    pub(crate) async fn log_event_once(
         &self,
         store: &Store,
-        event: Act,
-        occasion: Option<Occasion>,
+        event: AuditEvent,
+        occasion: Option<PendingEvent>,
     ) -> Result<bool, StoreError> {
         const CORRUPT: StoreError = StoreError::Corrupt("the aggregator's audit log");
         let mut is_appended = false;
@@ -413,7 +419,7 @@ impl Actor {
         let fields = body.as_object_mut().ok_or(CORRUPT)?;
         let kind = fields.remove("what").ok_or(CORRUPT)?;
         fields.insert("by".into(), self.by.clone().into());
-        let now = utc(unix_now());
+        let now = format_utc(unix_now());
         let make = |last: Option<&str>| {
             is_appended = true;
             let last = last.map(serde_json::from_str::<Entry>).transpose().map_err(|_| CORRUPT)?;
@@ -429,7 +435,7 @@ impl Actor {
             let entry = entry.map_err(|_| CORRUPT)?;
             Ok((entry.sequence, entry.to_line().map_err(|_| CORRUPT)?))
         };
-        store.append_own(occasion.as_ref(), make).await?;
+        store.append_audit_entry(occasion.as_ref(), make).await?;
         Ok(is_appended)
     }
 }
@@ -438,11 +444,15 @@ impl Actor {
 ///
 /// # Errors
 /// At the first invalid line, or if the head is missing.
-pub fn check(lines: &[String], key: &VerifyingKey, kept: Option<&Head>) -> anyhow::Result<Head> {
+pub fn verify_log(
+    lines: &[String],
+    key: &VerifyingKey,
+    known_head: Option<&Head>,
+) -> anyhow::Result<Head> {
     let text = lines.join("\n");
-    let mut found = kept.is_none_or(|kept| kept.length == 0);
+    let mut found = known_head.is_none_or(|known_head| known_head.length == 0);
     let head = verify_lines(text.as_bytes(), &key.0, |entry| {
-        found |= kept.is_some_and(|k| k.length == entry.sequence + 1 && k.hash == entry.hash);
+        found |= known_head.is_some_and(|k| k.length == entry.sequence + 1 && k.hash == entry.hash);
     })
     .context("the aggregator's audit log")?;
     ensure!(
@@ -457,8 +467,8 @@ mod tests {
     use super::*;
     use tributary_store::Store;
 
-    fn event(n: u32) -> Act {
-        Act::TokenIssued { member: "nih".into(), valid_hours: n }
+    fn event(n: u32) -> AuditEvent {
+        AuditEvent::TokenIssued { member: "nih".into(), valid_hours: n }
     }
 
     #[tokio::test]
@@ -472,33 +482,33 @@ mod tests {
             async move {
                 let store = Store::open(&file).await.unwrap();
                 for n in 0..10 {
-                    actor.note(&store, event(n)).await.unwrap();
+                    actor.log_event(&store, event(n)).await.unwrap();
                 }
             }
         };
         tokio::join!(write("local/root (uid 0)"), write("operator/ada"), write("service"));
         let store = Store::open(&file).await.unwrap();
-        let lines = store.own_record().await.unwrap();
+        let lines = store.audit_log().await.unwrap();
         let key = identity.verifying_key();
-        let head = check(&lines, &key, None).unwrap();
+        let head = verify_log(&lines, &key, None).unwrap();
         assert_eq!(head.length, 30);
         let entry: Entry = serde_json::from_str(&lines[0]).unwrap();
         assert_eq!(entry.kind, "token-issued");
         assert_eq!(entry.body["member"], "nih");
         // The log contains an earlier head, but a truncated log lacks the latest one.
-        let cut = check(&lines[..20], &key, None).unwrap();
-        assert_eq!(check(&lines, &key, Some(&cut)).unwrap(), head);
-        assert!(check(&lines[..19], &key, Some(&cut)).is_err());
+        let cut = verify_log(&lines[..20], &key, None).unwrap();
+        assert_eq!(verify_log(&lines, &key, Some(&cut)).unwrap(), head);
+        assert!(verify_log(&lines[..19], &key, Some(&cut)).is_err());
         // Modified, missing and reordered entries, and a wrong signing key.
         let changed = |change: &dyn Fn(&mut Vec<String>)| {
             let mut lines = lines.clone();
             change(&mut lines);
-            check(&lines, &key, None).unwrap_err();
+            verify_log(&lines, &key, None).unwrap_err();
         };
         changed(&|lines| lines[3] = lines[3].replace("nih", "nsa"));
         changed(&|lines| drop(lines.remove(3)));
         changed(&|lines| lines.swap(3, 4));
         let other = Identity::generate().unwrap().verifying_key();
-        check(&lines, &other, None).unwrap_err();
+        verify_log(&lines, &other, None).unwrap_err();
     }
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tributary_job::catalogue::Study;
 use tributary_store::access::accounts::Account;
-use tributary_store::{Occasion, Store, StoreError};
+use tributary_store::{PendingEvent, Store, StoreError};
 use tributary_transport::{Member, Role};
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::config::SignInConfig;
 use crate::error::OperationError;
 use crate::jobs::cancellation;
@@ -105,9 +105,9 @@ async fn end_lost_credentials(
         let roles = current_roles(store, settings, &account).await?;
         for lost in Role::ALL.into_iter().filter(|role| !roles.contains(role)) {
             let member = format!("{lost}/{}", account.name);
-            let end = Occasion::RoleEnd(member.clone(), unix_now());
+            let end = PendingEvent::RoleEnd(member.clone(), unix_now());
             if service
-                .note_with(store, Act::RoleEnded { member: member.clone() }, Some(end))
+                .log_event_once(store, AuditEvent::RoleEnded { member: member.clone() }, Some(end))
                 .await?
             {
                 tracing::warn!(%member, "[sign_in] no longer grants this role: its sessions and certificates end");
@@ -149,7 +149,7 @@ async fn end_work_of(
     service: &Actor,
 ) -> Result<(), OperationError> {
     let has_lost_role = has_lost_role(store, settings, member).await?;
-    let projects = View::of(store, Some(member)).projects().await?;
+    let projects = View::for_member(store, Some(member)).projects().await?;
     for OpenWork { id, project } in work {
         let lost_project =
             project.filter(|name| !projects.iter().any(|(seen, _)| seen.name == *name));
@@ -169,9 +169,13 @@ async fn end_work_of(
                 }
             }
             WorkId::Study(hash) => {
-                let (study, end) = (hex::encode(hash), Occasion::StudyEnd(hash, unix_now()));
+                let (study, end) = (hex::encode(hash), PendingEvent::StudyEnd(hash, unix_now()));
                 if service
-                    .note_with(store, Act::AccessEnded { study: study.clone() }, Some(end))
+                    .log_event_once(
+                        store,
+                        AuditEvent::AccessEnded { study: study.clone() },
+                        Some(end),
+                    )
                     .await?
                 {
                     tracing::info!(%study, %member, "a study is closed by {cause}");

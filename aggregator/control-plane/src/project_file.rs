@@ -5,17 +5,17 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Asked, Study};
+use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_job::spec::is_printable;
 use tributary_store::{StoreError, StoredProject};
 use tributary_transport::Member;
 use tributary_wire::limits::{MAX_DATASETS, MAX_PROJECT_MEMBERS, MAX_STUDY_BYTES, MAX_TEXT_CHARS};
 
 /// The prefix that marks a group in a member list.
-pub const GROUP: &str = "group:";
+pub const GROUP_PREFIX: &str = "group:";
 
 /// The project name by which users select no project.
-pub const NONE: &str = "none";
+pub const NO_PROJECT: &str = "none";
 
 /// A project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -46,14 +46,14 @@ pub struct Project {
 
 /// The stored definition of a project. Members are stored separately.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Kept {
+pub(crate) struct ProjectDefinition {
     pub(crate) project: Project,
     /// The project's creator and creation date.
-    pub(crate) asked: Asked,
+    pub(crate) asked: StudyRequester,
 }
 
-impl Kept {
-    pub fn of(stored: &StoredProject) -> Result<Self, StoreError> {
+impl ProjectDefinition {
+    pub fn from_stored(stored: &StoredProject) -> Result<Self, StoreError> {
         serde_json::from_str(&stored.text).map_err(|_| StoreError::Corrupt("project.text"))
     }
 }
@@ -63,13 +63,15 @@ impl Project {
     ///
     /// # Errors
     /// With a description of the file's errors.
-    pub fn from_toml(text: &str, asked: &Asked) -> Result<Self, String> {
+    pub fn from_toml(text: &str, asked: &StudyRequester) -> Result<Self, String> {
         let mut project: Self =
             tributary_settings::parse(text).map_err(|error| error.to_string())?;
         project.datasets.sort();
         project.datasets.dedup();
-        if project.name == NONE {
-            return Err(format!("name: `--project {NONE}` means no project: choose another name"));
+        if project.name == NO_PROJECT {
+            return Err(format!(
+                "name: `--project {NO_PROJECT}` means no project: choose another name"
+            ));
         }
         if !(1..=MAX_DATASETS).contains(&project.datasets.len()) {
             return Err(format!("datasets: 1 to {MAX_DATASETS}"));
@@ -80,18 +82,21 @@ impl Project {
     }
 
     /// Parses a stored project and adds its current members.
-    pub fn of(stored: &StoredProject) -> Result<Self, StoreError> {
-        Ok(Self { members: stored.members.clone(), ..Kept::of(stored)?.project })
+    pub fn from_stored(stored: &StoredProject) -> Result<Self, StoreError> {
+        Ok(Self {
+            members: stored.members.clone(),
+            ..ProjectDefinition::from_stored(stored)?.project
+        })
     }
 
     /// Whether the project covers this dataset of this agency.
-    pub fn has(&self, agency: &str, dataset: &str) -> bool {
+    pub fn covers(&self, agency: &str, dataset: &str) -> bool {
         self.datasets.iter().any(|own| own == dataset)
             && (self.agencies.is_empty() || self.agencies.iter().any(|own| own == agency))
     }
 
     /// Returns the canonical text of the charter that agencies are asked to approve, for each dataset.
-    pub fn charters(&self, asked: &Asked) -> Result<Vec<String>, String> {
+    pub fn charters(&self, asked: &StudyRequester) -> Result<Vec<String>, String> {
         let charter = |dataset: &String| {
             let charter = Study {
                 title: self.title.clone(),
@@ -133,15 +138,15 @@ pub(crate) fn check_members(members: &[String]) -> Result<(), String> {
     if members.len() > MAX_PROJECT_MEMBERS {
         return Err(format!("members: at most {MAX_PROJECT_MEMBERS}; a group counts as one"));
     }
-    let is_one = |member: &&String| match member.strip_prefix(GROUP) {
+    let is_valid = |member: &&String| match member.strip_prefix(GROUP_PREFIX) {
         Some(group) => {
             !group.is_empty() && member.len() <= MAX_TEXT_CHARS && group.chars().all(is_printable)
         }
         None => matches!(member.parse::<Member>(), Ok(Member::Person(..))),
     };
-    match members.iter().find(|member| !is_one(member)) {
+    match members.iter().find(|member| !is_valid(member)) {
         Some(other) => Err(format!(
-            "members: {other:?} is neither a role and a name, as in researcher/ada, nor a group, as in {GROUP}cardiology"
+            "members: {other:?} is neither a role and a name, as in researcher/ada, nor a group, as in {GROUP_PREFIX}cardiology"
         )),
         None => Ok(()),
     }

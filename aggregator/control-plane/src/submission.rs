@@ -5,15 +5,15 @@
 use rand_core::RngCore;
 use tributary_coordinator::Capacity;
 use tributary_dp::Unit;
-use tributary_job::catalogue::{Asked, Study};
+use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan};
 use tributary_store::Store;
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
-use crate::jobs::job_names::job;
+use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
 use crate::jobs::{older_software, open_settings};
 use crate::models::predecessor;
@@ -22,7 +22,7 @@ use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
 
 /// Maximum number of waiting and running jobs per user.
-const MOST_JOBS: usize = 100;
+const MAX_QUEUED_JOBS_PER_USER: usize = 100;
 
 /// Maximum number of refusals in one error message.
 pub const MAX_REFUSALS: usize = 20;
@@ -87,7 +87,7 @@ pub async fn submit(
     tracing::info!(job = %id, %submitter, "job submitted");
     let epsilon = plan.epsilon().map_err(invalid)?.map(|planned| planned.epsilon);
     let from_job = from_job.map(str::to_owned);
-    actor.note(store, Act::JobSubmitted { job: id.clone(), epsilon, from_job }).await?;
+    actor.log_event(store, AuditEvent::JobSubmitted { job: id.clone(), epsilon, from_job }).await?;
     Ok(Submission { id, default_notes, notes })
 }
 
@@ -102,13 +102,13 @@ pub async fn preview(
     from_job: Option<&str>,
     submitter: &str,
 ) -> Result<Preview, OperationError> {
-    let view = &View::of_submitter(store, submitter);
+    let view = &View::for_submitter(store, submitter);
     let (mut settled, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     let versions = store.manifest_versions().await?;
     if spec.open.any() {
         // A job that has no manifest is refused below.
         if let Some(other) = from_job
-            && let Ok(earlier) = predecessor::read(&*job(view, other).await?)
+            && let Ok(earlier) = predecessor::parse_manifest(&*find_by_id(view, other).await?)
         {
             default_notes.extend(older_software::inherit(&mut settled, earlier.spec()));
         }
@@ -116,21 +116,21 @@ pub async fn preview(
         default_notes.extend(older_software::limit_evaluations(&mut settled, &versions));
         let offered = view.offered().await?.into_iter();
         let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
-        default_notes.extend(open_settings::choose(&mut settled, offered));
+        default_notes.extend(open_settings::choose_defaults(&mut settled, offered));
     }
     older_software::limit_attempts(&mut settled, &versions);
     let spec = &settled;
-    let plan = rehearse(spec, from_job.is_some())?;
+    let plan = provisional_plan(spec, from_job.is_some())?;
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
-    if spec.has_name_of_another_question() {
+    if spec.has_name_of_another_query() {
         return Err(OperationError::Invalid(format!(
             "name: {} is the name of a query, and identifies its answer: choose another name",
             spec.name
         )));
     }
     if let Some(other) = from_job {
-        job(view, other).await?;
-        predecessor::check(store, other, spec).await?;
+        find_by_id(view, other).await?;
+        predecessor::check_can_continue(store, other, spec).await?;
         notes.push(format!(
             "note: it continues from the model of {other}; for records that are in both jobs their costs add up, and \
              the plan covers only this job"
@@ -147,7 +147,7 @@ pub async fn preview(
             Err(error) => refusals.extend(error.to_string().lines().map(str::to_owned)),
         }
     }
-    let entries = catalogue::of_dataset(view, &spec.dataset).await?;
+    let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     let findings = forecast::findings(spec, &plan, &entries, &allowances(view, spec).await?);
     refusals.extend(forecast::lines(findings.iter().filter(|finding| finding.is_certain)));
     let doubts = forecast::lines(findings.iter().filter(|finding| !finding.is_certain));
@@ -176,7 +176,7 @@ pub async fn preview(
         notes.extend([format!("warning: {warning}"), format!("note: {}", BoundsFrom::REMEDY)]);
     }
     notes.extend(
-        ResourceEstimate::of(&plan, &spec.training, Capacity::default().uploads).in_words(),
+        ResourceEstimate::from_plan(&plan, &spec.training, Capacity::default().uploads).to_note(),
     );
     let known: Vec<String> = store.agencies().await?.into_iter().map(|a| a.name).collect();
     let unknown = spec.agencies.iter().filter(|a| !known.contains(a));
@@ -195,7 +195,7 @@ async fn allowances(view: &View, spec: &JobSpec) -> Result<Vec<Allowance>, Opera
     let mut all = Vec::new();
     if let Some(hash) = &spec.study {
         let status = studies::status(view, hash).await?;
-        let (name, epsilon) = (format!("study {}", status.short()), status.study.epsilon);
+        let (name, epsilon) = (format!("study {}", status.short_hash()), status.study.epsilon);
         all.push(Allowance {
             name,
             epsilon,
@@ -236,18 +236,18 @@ pub async fn request_study(
     study_toml: &str,
     submitter: &str,
     actor: &Actor,
-) -> Result<studies::Requested, OperationError> {
+) -> Result<studies::SubmittedStudy, OperationError> {
     let at = unix_now();
-    let asked = Asked { by: submitter.to_owned(), on: utc_day(at) };
+    let asked = StudyRequester { by: submitter.to_owned(), on: format_utc_date(at) };
     let study = Study::from_toml(study_toml, asked).map_err(invalid)?;
-    let view = &View::of_submitter(store, submitter);
+    let view = &View::for_submitter(store, submitter);
     let wanted_until = study.until.clone();
     let study = projects::check_study(view, study).await?;
     let shortened = (study.until != wanted_until).then(|| {
         format!("note: it ends with its project on {}, and not on {wanted_until}", study.until)
     });
     let mut requested = studies::add(view, study, submitter, at, actor).await?;
-    requested.notes.extend(shortened);
+    requested.submission_notes.extend(shortened);
     Ok(requested)
 }
 
@@ -255,20 +255,20 @@ pub async fn request_study(
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the limit is reached.
-pub async fn check_room(store: &Store, submitter: &str) -> Result<(), OperationError> {
+pub async fn check_queue_quota(store: &Store, submitter: &str) -> Result<(), OperationError> {
     let queue = store.queue().await?;
-    if queue.iter().filter(|job| job.submitter == submitter).count() < MOST_JOBS {
+    if queue.iter().filter(|job| job.submitter == submitter).count() < MAX_QUEUED_JOBS_PER_USER {
         return Ok(());
     }
     Err(OperationError::Refused(format!(
-        "{MOST_JOBS} jobs of {submitter} are already in the queue: wait for one to end, or cancel one (`aggregator \
-         job cancel`)"
+        "{MAX_QUEUED_JOBS_PER_USER} jobs of {submitter} are already in the queue: wait for one to end, or cancel one \
+         (`aggregator job cancel`)"
     )))
 }
 
 /// Derives a job's plan with placeholder record counts, so that inconsistent settings are rejected at submission and
 /// not after all agencies have connected. `continues_job` states whether it starts from another job's model.
-pub fn rehearse(spec: &JobSpec, goes_on: bool) -> Result<Plan, OperationError> {
+pub fn provisional_plan(spec: &JobSpec, continues_job: bool) -> Result<Plan, OperationError> {
     if spec.privacy.mode == PrivacyMode::Central {
         return Err(OperationError::Invalid(
             "privacy.mode: \"central\" trusts the aggregator with every contribution and exists in \
@@ -277,7 +277,7 @@ pub fn rehearse(spec: &JobSpec, goes_on: bool) -> Result<Plan, OperationError> {
                 .to_owned(),
         ));
     }
-    Plan::expected(spec, &vec![STAND_IN_RECORDS; spec.agencies.len()], goes_on)
+    Plan::expected(spec, &vec![STAND_IN_RECORDS; spec.agencies.len()], continues_job)
         .map_err(|e| OperationError::Invalid(format!("the job cannot run as it is: {e}")))
 }
 
@@ -316,15 +316,15 @@ mod tests {
         spec.name = "query-of-mine".to_owned();
         submit(&store, &spec, None, "researcher/eve", &actor).await.unwrap();
 
-        for i in 1..MOST_JOBS {
-            check_room(&store, "researcher/eve").await.unwrap();
+        for i in 1..MAX_QUEUED_JOBS_PER_USER {
+            check_queue_quota(&store, "researcher/eve").await.unwrap();
             store.submit(&i.to_string(), "toy", JOB, "researcher/eve", 1, None).await.unwrap();
         }
-        let refused = check_room(&store, "researcher/eve").await.unwrap_err().to_string();
+        let refused = check_queue_quota(&store, "researcher/eve").await.unwrap_err().to_string();
         assert!(refused.contains("100 jobs of researcher/eve"), "{refused}");
-        check_room(&store, "researcher/ada").await.unwrap();
+        check_queue_quota(&store, "researcher/ada").await.unwrap();
         let over = Some((JobState::Failed, String::new()));
         store.commit("1", &Commit { state: over, ..Commit::default() }).await.unwrap();
-        check_room(&store, "researcher/eve").await.unwrap();
+        check_queue_quota(&store, "researcher/eve").await.unwrap();
     }
 }

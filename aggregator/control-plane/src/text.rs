@@ -4,9 +4,12 @@ use serde_json::Value;
 use tributary_job::spec::is_printable;
 
 /// Joins the first `limit` names with commas, as in `nih, cdc and 3 more`. Returns `None` for an empty list.
-pub fn some_of<T: AsRef<str>>(all: impl IntoIterator<Item = T>, most: usize) -> Option<String> {
+pub fn join_truncated<T: AsRef<str>>(
+    all: impl IntoIterator<Item = T>,
+    limit: usize,
+) -> Option<String> {
     let mut all = all.into_iter().map(|name| name.as_ref().to_owned());
-    let named = all.by_ref().take(most).reduce(|named, next| format!("{named}, {next}"))?;
+    let named = all.by_ref().take(limit).reduce(|named, next| format!("{named}, {next}"))?;
     Some(match all.count() {
         0 => named,
         more => format!("{named} and {more} more"),
@@ -15,15 +18,15 @@ pub fn some_of<T: AsRef<str>>(all: impl IntoIterator<Item = T>, most: usize) -> 
 
 /// Replaces unprintable characters, except newlines, with spaces in all keys and strings, so that they cannot control a
 /// terminal.
-pub fn clean(value: &mut Value) {
+pub fn sanitize_json(value: &mut Value) {
     let text =
         |text: &str| text.replace(|letter: char| letter != '\n' && !is_printable(letter), " ");
     match value {
         Value::String(own) => *own = text(own),
-        Value::Array(all) => all.iter_mut().for_each(clean),
+        Value::Array(all) => all.iter_mut().for_each(sanitize_json),
         Value::Object(fields) => {
             let cleaned = std::mem::take(fields).into_iter().map(|(name, mut value)| {
-                clean(&mut value);
+                sanitize_json(&mut value);
                 (text(&name), value)
             });
             *fields = cleaned.collect();

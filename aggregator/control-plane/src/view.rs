@@ -8,18 +8,18 @@ use std::collections::BTreeSet;
 
 use tributary_job::catalogue::Study;
 use tributary_store::{
-    Job, ListedJob, Offered, Store, StoreError, StoredProject, StoredStudy, StoredWithdrawal,
+    Job, ListedJob, OfferedDataset, Store, StoreError, StoredProject, StoredStudy, StoredWithdrawal,
 };
 use tributary_transport::{Member, Role};
 
 use crate::jobs::StoredJob;
-use crate::project_file::{GROUP, Project};
+use crate::project_file::{GROUP_PREFIX, Project};
 
 /// The submitter name for commands on the aggregator's own machine.
 pub const LOCAL: &str = "local";
 
 /// The placeholder for a hidden job's identifier in a message.
-const ANOTHER: &str = "(of a project)";
+const HIDDEN_JOB: &str = "(of a project)";
 
 /// The aggregator's state, filtered for one viewer.
 #[derive(Clone)]
@@ -34,11 +34,11 @@ enum Viewer {
     Local,
     Member(Member),
     /// A visitor who has not signed in.
-    Nobody,
+    Anonymous,
 }
 
 /// A snapshot of the projects that a viewer may see.
-struct Sight {
+struct ProjectVisibility {
     sees_all: bool,
     /// The projects of which the viewer is a member.
     own: BTreeSet<String>,
@@ -48,7 +48,7 @@ struct Sight {
 /// The jobs hidden from a viewer. Load this after the jobs to be filtered, because it covers only jobs that exist by
 /// then.
 #[derive(Debug, Default)]
-pub struct JobWalls {
+pub struct JobVisibility {
     hidden: BTreeSet<String>,
 }
 
@@ -67,23 +67,23 @@ impl View {
     }
 
     /// Creates a member's view. Without a member, only items outside all projects are visible.
-    pub fn of(store: &Store, member: Option<&Member>) -> Self {
+    pub fn for_member(store: &Store, member: Option<&Member>) -> Self {
         Self {
             store: store.clone(),
-            viewer: member.cloned().map_or(Viewer::Nobody, Viewer::Member),
+            viewer: member.cloned().map_or(Viewer::Anonymous, Viewer::Member),
         }
     }
 
     /// Creates the view of an API caller. A caller who is not a member is local and sees everything.
-    pub(crate) fn of_caller(store: &Store, member: Option<&Member>) -> Self {
-        member.map_or_else(|| Self::whole(store), |member| Self::of(store, Some(member)))
+    pub(crate) fn for_caller(store: &Store, member: Option<&Member>) -> Self {
+        member.map_or_else(|| Self::whole(store), |member| Self::for_member(store, Some(member)))
     }
 
     /// Creates a user's view from the submitter name that is stored with jobs and studies.
-    pub(crate) fn of_submitter(store: &Store, submitter: &str) -> Self {
+    pub(crate) fn for_submitter(store: &Store, submitter: &str) -> Self {
         match submitter {
             LOCAL => Self::whole(store),
-            member => Self::of(store, member.parse().ok().as_ref()),
+            member => Self::for_member(store, member.parse().ok().as_ref()),
         }
     }
 
@@ -97,74 +97,79 @@ impl View {
         let Some(mut job) = self.store.job(id).await? else { return Ok(None) };
         if !self.sees_all()
             && let Some(project) = self.store.project_of(id).await?
-            && !self.sight().await?.sees(&project)
+            && !self.project_visibility().await?.sees(&project)
         {
             return Ok(None);
         }
         // Error messages quote the wait reason, which may name a hidden job.
         if job.manifest.is_none() {
-            job.reason = self.job_walls().await?.told(&job.reason);
+            job.reason = self.job_visibility().await?.redact(&job.reason);
         }
         Ok(Some(StoredJob::new(job)))
     }
 
     /// Returns all visible jobs, oldest first.
     pub(crate) async fn jobs(&self) -> Result<Vec<StoredJob>, StoreError> {
-        self.seen(self.store.jobs().await?).await
+        self.visible(self.store.jobs().await?).await
     }
 
     /// Returns the visible jobs whose specifications contain `text`.
-    pub async fn jobs_with(&self, text: &str) -> Result<Vec<StoredJob>, StoreError> {
-        self.seen(self.store.jobs_with(text).await?).await
+    pub async fn jobs_containing(&self, text: &str) -> Result<Vec<StoredJob>, StoreError> {
+        self.visible(self.store.search_jobs(text).await?).await
     }
 
     /// Returns summaries of all visible jobs, newest first.
     pub(crate) async fn listed(&self) -> Result<Vec<ListedJob>, StoreError> {
-        let (mut all, sight) = (self.store.listed().await?, self.sight().await?);
-        all.retain(|job| job.project.as_ref().is_none_or(|project| sight.sees(project)));
+        let (mut all, visibility) =
+            (self.store.list_jobs().await?, self.project_visibility().await?);
+        all.retain(|job| job.project.as_ref().is_none_or(|project| visibility.sees(project)));
         Ok(all)
     }
 
     /// Loads the set of jobs hidden from the viewer.
-    pub(crate) async fn job_walls(&self) -> Result<JobWalls, StoreError> {
+    pub(crate) async fn job_visibility(&self) -> Result<JobVisibility, StoreError> {
         if self.sees_all() {
-            return Ok(JobWalls::default());
+            return Ok(JobVisibility::default());
         }
-        let (mut jobs, sight) = (self.store.project_jobs().await?, self.sight().await?);
-        jobs.retain(|_, project| !sight.sees(project));
-        Ok(JobWalls { hidden: jobs.into_keys().collect() })
+        let (mut jobs, visibility) =
+            (self.store.project_jobs().await?, self.project_visibility().await?);
+        jobs.retain(|_, project| !visibility.sees(project));
+        Ok(JobVisibility { hidden: jobs.into_keys().collect() })
     }
 
     /// Returns all visible studies, newest first, without project charters.
     pub(crate) async fn studies(&self) -> Result<Vec<StoredStudy>, StoreError> {
-        let (mut all, sight) = (self.store.studies().await?, self.sight().await?);
+        let (mut all, visibility) = (self.store.studies().await?, self.project_visibility().await?);
         all.retain(|stored| match Study::from_canonical(&stored.text) {
-            Ok(study) => !study.charter && study.project.is_none_or(|project| sight.sees(&project)),
-            Err(_) => sight.sees_all,
+            Ok(study) => {
+                !study.charter && study.project.is_none_or(|project| visibility.sees(&project))
+            }
+            Err(_) => visibility.sees_all,
         });
         Ok(all)
     }
 
     /// Returns the offered datasets, except those that a project hides.
-    pub(crate) async fn offered(&self) -> Result<Vec<Offered>, StoreError> {
-        let (mut all, hidden) = (self.store.offered().await?, self.hidden_datasets().await?);
-        all.retain(|offer| !hidden.has(&offer.agency, &offer.dataset));
+    pub(crate) async fn offered(&self) -> Result<Vec<OfferedDataset>, StoreError> {
+        let (mut all, hidden) =
+            (self.store.offered_datasets().await?, self.hidden_datasets().await?);
+        all.retain(|offer| !hidden.contains(&offer.agency, &offer.dataset));
         Ok(all)
     }
 
     /// Returns the withdrawn datasets, except those that a project hides.
     pub async fn withdrawals(&self) -> Result<Vec<StoredWithdrawal>, StoreError> {
         let (mut all, hidden) = (self.store.withdrawals().await?, self.hidden_datasets().await?);
-        all.retain(|gone| !hidden.has(&gone.agency, &gone.dataset));
+        all.retain(|gone| !hidden.contains(&gone.agency, &gone.dataset));
         Ok(all)
     }
 
     /// Loads the datasets hidden from the viewer.
     pub(crate) async fn hidden_datasets(&self) -> Result<HiddenDatasets, StoreError> {
-        let (sight, mut found) = (self.sight().await?, HiddenDatasets::default());
-        for stored in sight.projects.iter().filter(|stored| stored.closed_at.is_none()) {
-            let project = Project::of(stored)?;
-            if sight.sees(&stored.name) {
+        let (visibility, mut found) = (self.project_visibility().await?, HiddenDatasets::default());
+        for stored in visibility.projects.iter().filter(|stored| stored.closed_at.is_none()) {
+            let project = Project::from_stored(stored)?;
+            if visibility.sees(&stored.name) {
                 found.seen.push(project);
             } else if project.hide_datasets {
                 found.hiding.push(project);
@@ -175,7 +180,7 @@ impl View {
 
     /// All projects by name, each with whether the viewer is a member.
     pub(crate) async fn projects(&self) -> Result<Vec<(StoredProject, bool)>, StoreError> {
-        let Sight { sees_all, own, projects } = self.sight().await?;
+        let ProjectVisibility { sees_all, own, projects } = self.project_visibility().await?;
         let all = projects.into_iter().map(|project| {
             let is_member = own.contains(&project.name);
             (project, is_member)
@@ -185,18 +190,23 @@ impl View {
 
     /// The projects that the viewer does not see, closed ones included.
     pub(crate) async fn unseen_projects(&self) -> Result<Vec<Project>, StoreError> {
-        let sight = self.sight().await?;
-        sight.projects.iter().filter(|stored| !sight.sees(&stored.name)).map(Project::of).collect()
+        let visibility = self.project_visibility().await?;
+        visibility
+            .projects
+            .iter()
+            .filter(|stored| !visibility.sees(&stored.name))
+            .map(Project::from_stored)
+            .collect()
     }
 
     /// Whether the viewer has not signed in.
     pub(crate) fn is_anonymous(&self) -> bool {
-        matches!(self.viewer, Viewer::Nobody)
+        matches!(self.viewer, Viewer::Anonymous)
     }
 
-    async fn seen(&self, mut all: Vec<Job>) -> Result<Vec<StoredJob>, StoreError> {
-        let walls = self.job_walls().await?;
-        all.retain(|job| walls.shows(&job.id));
+    async fn visible(&self, mut all: Vec<Job>) -> Result<Vec<StoredJob>, StoreError> {
+        let visibility = self.job_visibility().await?;
+        all.retain(|job| visibility.is_visible(&job.id));
         Ok(all.into_iter().map(StoredJob::new).collect())
     }
 
@@ -208,23 +218,23 @@ impl View {
         )
     }
 
-    async fn sight(&self) -> Result<Sight, StoreError> {
+    async fn project_visibility(&self) -> Result<ProjectVisibility, StoreError> {
         let (projects, sees_all) = (self.store.projects().await?, self.sees_all());
         let mut names = Vec::new();
         if let Viewer::Member(member) = &self.viewer
             && !projects.is_empty()
         {
             let groups = self.store.groups_of(&member.to_string()).await?.into_iter();
-            names.extend(groups.map(|group| format!("{GROUP}{group}")));
+            names.extend(groups.map(|group| format!("{GROUP_PREFIX}{group}")));
             names.push(member.to_string());
         }
         let is_own = |project: &&StoredProject| names.iter().any(|n| project.members.contains(n));
         let own = projects.iter().filter(is_own).map(|project| project.name.clone()).collect();
-        Ok(Sight { sees_all, own, projects })
+        Ok(ProjectVisibility { sees_all, own, projects })
     }
 }
 
-impl Sight {
+impl ProjectVisibility {
     fn sees(&self, project: &str) -> bool {
         self.sees_all || self.own.contains(project)
     }
@@ -232,8 +242,8 @@ impl Sight {
 
 impl HiddenDatasets {
     /// Whether an agency's dataset is hidden. A dataset in one of the viewer's own projects is always visible.
-    pub fn has(&self, agency: &str, dataset: &str) -> bool {
-        let has = |project: &Project| project.has(agency, dataset);
+    pub fn contains(&self, agency: &str, dataset: &str) -> bool {
+        let has = |project: &Project| project.covers(agency, dataset);
         self.hiding.iter().any(has) && !self.seen.iter().any(has)
     }
 
@@ -243,16 +253,16 @@ impl HiddenDatasets {
     }
 }
 
-impl JobWalls {
+impl JobVisibility {
     /// Whether a job is visible.
-    pub fn shows(&self, job: &str) -> bool {
+    pub fn is_visible(&self, job: &str) -> bool {
         !self.hidden.contains(job)
     }
 
     /// Redacts hidden jobs from a service message. A wait reason, for example, names the job that runs first.
-    pub fn told(&self, text: &str) -> String {
+    pub fn redact(&self, text: &str) -> String {
         let is_gap = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
-        let hidden = text.split(is_gap).filter(|word| !self.shows(word));
-        hidden.fold(text.to_owned(), |text, job| text.replace(job, ANOTHER))
+        let hidden = text.split(is_gap).filter(|word| !self.is_visible(word));
+        hidden.fold(text.to_owned(), |text, job| text.replace(job, HIDDEN_JOB))
     }
 }

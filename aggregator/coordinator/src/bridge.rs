@@ -18,7 +18,7 @@ use tributary_wire::session::{
 use crate::event::{Effect, Event, Refusal, Resume};
 
 /// The prefix of an agency's report that it cannot read its data.
-const TROUBLE: &str = "technical problem there";
+const UNREADABLE_PREFIX: &str = "technical problem there";
 
 /// A job that cannot be offered.
 #[derive(Debug, thiserror::Error)]
@@ -32,12 +32,12 @@ pub struct Bridge {
     offer: JobOffer,
     identity: Arc<Identity>,
     /// The predecessor's state, which is kept until the first round is certified.
-    start: Option<Pieces>,
+    start: Option<StateTransfer>,
 }
 
 /// A certified state to be sent in chunks.
 #[derive(Debug, Clone)]
-struct Pieces {
+struct StateTransfer {
     /// The hash of the job that produced the state.
     job: [u8; 32],
     /// The round that it is the result of.
@@ -60,7 +60,7 @@ impl Bridge {
     ///
     /// # Errors
     /// If the two are too large for one offer.
-    pub fn going_on_from(
+    pub fn with_predecessor(
         mut self,
         other: &Job,
         round: u32,
@@ -68,7 +68,7 @@ impl Bridge {
         certificate: Vec<u8>,
     ) -> Result<Self, OfferError> {
         let job = other.hash().0;
-        self.start = Some(Pieces { job, round, state, certificate: certificate.clone() });
+        self.start = Some(StateTransfer { job, round, state, certificate: certificate.clone() });
         let manifest = other.text().as_bytes().to_vec();
         self.offer.start = Some(JobStart { manifest, certificate });
         let size = self.offer.size();
@@ -82,7 +82,7 @@ impl Bridge {
     }
 
     /// Drops the predecessor's state once a round is certified. A node that lacks a state then gets the newest one.
-    pub fn begun(&mut self) {
+    pub fn drop_start_state(&mut self) {
         self.start = None;
     }
 
@@ -120,12 +120,12 @@ impl Bridge {
 
     /// Extracts the resume information for a query whose newest key epoch is `epoch`. If the node is also in a training
     /// job, its `Hello` can only list the query as waiting, which implies that it holds the keys.
-    pub fn resume_question(&self, hello: &Hello, epoch: u32) -> Resume {
-        let said = self.resume(hello);
-        if said == Resume::default() && hello.waiting_jobs.contains(&self.job) {
+    pub fn resume_query(&self, hello: &Hello, epoch: u32) -> Resume {
+        let reported = self.resume(hello);
+        if reported == Resume::default() && hello.waiting_jobs.contains(&self.job) {
             return Resume { completed: Some(0), epoch: Some(epoch), upload: None };
         }
-        said
+        reported
     }
 
     /// Converts a node's frame to an event. Returns `None` if it does not concern this coordinator.
@@ -133,7 +133,7 @@ impl Bridge {
         match frame {
             FromNode::Hello(_)
             | FromNode::Heartbeat
-            | FromNode::Book(_)
+            | FromNode::Ledger(_)
             | FromNode::Limits(_)
             | FromNode::Card(_)
             | FromNode::StudyReply(_) => None,
@@ -149,7 +149,7 @@ impl Bridge {
                     };
                     // For these details, the code would wrongly blame the schema or a data steward.
                     let what = match detail.filter(|detail| detail.replaces_code()) {
-                        Some(RefusalDetail::DatasetUnreadable) => TROUBLE,
+                        Some(RefusalDetail::DatasetUnreadable) => UNREADABLE_PREFIX,
                         Some(detail) => detail.as_str(),
                         None => code.as_str(),
                     };
@@ -181,11 +181,11 @@ impl Bridge {
             Effect::State { node, completed, state, certificate } => {
                 let (state, certificate) = (state.clone(), certificate.clone());
                 let round = completed.saturating_sub(1);
-                let newest = Pieces { job: self.job, round, state, certificate };
+                let newest = StateTransfer { job: self.job, round, state, certificate };
                 Some((*node, newest.frames()))
             }
             Effect::Start(node) => {
-                Some((*node, self.start.as_ref().map(Pieces::frames).unwrap_or_default()))
+                Some((*node, self.start.as_ref().map(StateTransfer::frames).unwrap_or_default()))
             }
             Effect::Idle(node, text) => {
                 Some((*node, vec![ToNode::Idle { text: Text::clipped(text) }]))
@@ -205,12 +205,12 @@ impl Bridge {
     }
 }
 
-impl Pieces {
+impl StateTransfer {
     /// Splits the state into frames. They share its buffer, so sending to many nodes copies nothing.
     fn frames(&self) -> Vec<ToNode> {
-        let pieces = self.state.chunks(MAX_STATE_CHUNK_BYTES);
-        let count = pieces.len() as u32;
-        pieces
+        let chunks = self.state.chunks(MAX_STATE_CHUNK_BYTES);
+        let count = chunks.len() as u32;
+        chunks
             .enumerate()
             .map(|(i, data)| {
                 ToNode::StateChunk(StateChunk {
@@ -235,7 +235,7 @@ pub fn job_of(frame: &FromNode) -> Option<[u8; 32]> {
         FromNode::Computing(job) => Some(*job),
         FromNode::Hello(_)
         | FromNode::Heartbeat
-        | FromNode::Book(_)
+        | FromNode::Ledger(_)
         | FromNode::Limits(_)
         | FromNode::Card(_)
         | FromNode::StudyReply(_) => None,

@@ -58,7 +58,7 @@ pub struct Capacity {
 
 impl Capacity {
     /// Returns the number of concurrent uploads for vectors of this size.
-    pub fn uploads_of(&self, bytes: u64) -> NonZeroUsize {
+    pub fn concurrent_uploads(&self, bytes: u64) -> NonZeroUsize {
         let fit = usize::try_from(self.short_bytes / bytes.max(1)).unwrap_or(usize::MAX);
         NonZeroUsize::new(fit).map_or(self.uploads, |fit| fit.max(self.uploads))
     }
@@ -138,7 +138,7 @@ pub struct DurableUpdate {
     /// The encoded snapshot from which the job resumes after a restart.
     pub snapshot: Option<Vec<u8>>,
     /// A certified round: its number, the sum's packed lanes, the new state, the certificate.
-    pub certified: Option<Certified>,
+    pub certified: Option<CertifiedOutcome>,
     /// The progress that `status` shows.
     pub progress: Option<Progress>,
     /// Set when the job has ended: whether all rounds are certified, and the reason.
@@ -152,7 +152,7 @@ pub struct DurableUpdate {
 
 /// The durable outcome of a certified round.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Certified {
+pub struct CertifiedOutcome {
     /// The round.
     pub round: u32,
     /// The published sum, packed lanes of the plan's width.

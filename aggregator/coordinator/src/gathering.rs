@@ -11,33 +11,33 @@ use tributary_job::spec::JobSpec;
 #[derive(Debug, Clone)]
 pub struct Gathering {
     spec: JobSpec,
-    declared: BTreeMap<String, Present>,
+    declared: BTreeMap<String, AgencyDeclaration>,
     /// Whether the job continues another job's model.
-    goes_on: bool,
-    /// Caches [`Version::needs_room`] for the connected agencies. It is needed several times a second, and computing it
-    /// derives a plan.
+    continues_job: bool,
+    /// Caches [`Version::needs_headroom`] for the connected agencies. It is needed several times a second, and
+    /// computing it derives a plan.
     needs_room: OnceLock<bool>,
 }
 
 /// The values that a connected agency declares.
 #[derive(Debug, Clone, Copy)]
-struct Present {
+struct AgencyDeclaration {
     records: u64,
     /// The newest manifest version that the agency supports.
-    knows: u32,
+    max_version: u32,
 }
 
 impl Gathering {
     /// Starts gathering for a validated specification.
     pub fn new(spec: JobSpec) -> Self {
         let needs_room = OnceLock::new();
-        Self { spec, declared: BTreeMap::new(), goes_on: false, needs_room }
+        Self { spec, declared: BTreeMap::new(), continues_job: false, needs_room }
     }
 
     /// Marks the job as continuing another job's model. The caller must set the manifest's `start`.
     #[must_use]
-    pub fn going_on(self) -> Self {
-        Self { goes_on: true, ..self }
+    pub fn with_predecessor(self) -> Self {
+        Self { continues_job: true, ..self }
     }
 
     /// The specification.
@@ -47,10 +47,10 @@ impl Gathering {
 
     /// Records that an agency is connected, with its declared record count and newest manifest version. Software that
     /// supports only version 1 reports 0.
-    pub fn present(&mut self, agency: &str, declared_records: u64, manifest_version: u32) {
+    pub fn mark_present(&mut self, agency: &str, declared_records: u64, manifest_version: u32) {
         if declared_records > 0 && self.spec.agencies.iter().any(|a| a == agency) {
-            let knows = manifest_version.clamp(1, MANIFEST_VERSION);
-            let present = Present { records: declared_records, knows };
+            let max_version = manifest_version.clamp(1, MANIFEST_VERSION);
+            let present = AgencyDeclaration { records: declared_records, max_version };
             let before = self.declared.insert(agency.to_owned(), present);
             if before.is_none_or(|before| before.records != declared_records) {
                 self.needs_room = OnceLock::new();
@@ -61,12 +61,14 @@ impl Gathering {
     /// Returns the agencies whose software lacks the manifest version that this job's guarantees need. The result is
     /// final once no agency is missing.
     pub fn outdated(&self) -> Vec<&str> {
-        let least = match self.goes_on {
-            _ if self.lacks_room() => Version::WITH_ROOM,
-            true => Version::least_for(&self.spec).max(Version::GOING_ON),
-            false => Version::least_for(&self.spec),
+        let min_version = match self.continues_job {
+            _ if self.lacks_room() => Version::WITH_HEADROOM,
+            true => Version::minimum_for(&self.spec).max(Version::WITH_CONTINUATION),
+            false => Version::minimum_for(&self.spec),
         };
-        let old = |present: &Present| Version::new(present.knows).is_none_or(|knows| knows < least);
+        let old = |present: &AgencyDeclaration| {
+            Version::new(present.max_version).is_none_or(|max_version| max_version < min_version)
+        };
         self.declared.iter().filter(|(_, p)| old(p)).map(|(agency, _)| agency.as_str()).collect()
     }
 
@@ -75,33 +77,35 @@ impl Gathering {
         let needs_room = || {
             let declared = |agency: &String| Some(self.declared.get(agency)?.records);
             let declared: Option<Vec<u64>> = self.spec.agencies.iter().map(declared).collect();
-            declared.is_some_and(|all| Version::needs_room(&self.spec, &all, self.goes_on))
+            declared
+                .is_some_and(|all| Version::needs_headroom(&self.spec, &all, self.continues_job))
         };
-        let is_old = |present: &Present| present.knows < Version::WITH_ROOM.number();
+        let is_old =
+            |present: &AgencyDeclaration| present.max_version < Version::WITH_HEADROOM.number();
         self.declared.values().any(is_old) && *self.needs_room.get_or_init(needs_room)
     }
 
     /// Describes what the outdated agencies' software would do, for the wait message.
-    pub fn if_outdated(&self) -> &'static str {
+    pub fn outdated_consequence(&self) -> &'static str {
         if self.lacks_room() {
-            return Version::BEFORE_ROOM;
+            return Version::LACKS_HEADROOM;
         }
         // Report the job's other requirements instead if they need at least as new a version.
-        match self.goes_on && Version::least_for(&self.spec) < Version::GOING_ON {
-            true => Version::BEFORE_GOING_ON,
-            false => Version::if_outdated(&self.spec),
+        match self.continues_job && Version::minimum_for(&self.spec) < Version::WITH_CONTINUATION {
+            true => Version::LACKS_CONTINUATION,
+            false => Version::outdated_message(&self.spec),
         }
     }
 
     /// Records that an agency has disconnected.
-    pub fn absent(&mut self, agency: &str) {
+    pub fn mark_absent(&mut self, agency: &str) {
         self.declared.remove(agency);
     }
 
     /// Agencies still waited for, in roster order.
     pub fn missing(&self) -> Vec<&str> {
-        let there = |a: &&String| !self.declared.contains_key(a.as_str());
-        self.spec.agencies.iter().filter(there).map(String::as_str).collect()
+        let is_missing = |a: &&String| !self.declared.contains_key(a.as_str());
+        self.spec.agencies.iter().filter(is_missing).map(String::as_str).collect()
     }
 
     /// Builds the manifest once no agency is missing, in the newest version that all support and that applies to the
@@ -125,8 +129,8 @@ impl Gathering {
             })
             .collect::<Option<Vec<_>>>()?;
         let declared: Vec<u64> = roster.iter().map(|entry| entry.declared_records).collect();
-        let known = self.declared.values().map(|p| p.knows).fold(MANIFEST_VERSION, u32::min);
-        let version = Version::known_for(&self.spec, &declared, self.goes_on, known);
+        let known = self.declared.values().map(|p| p.max_version).fold(MANIFEST_VERSION, u32::min);
+        let version = Version::known_for(&self.spec, &declared, self.continues_job, known);
         let version = Version::new(known).map_or(version, |known| version.min(known));
         let secure_aggregation = self.spec.secure_aggregation.for_version(version);
         Some(Manifest {
@@ -155,7 +159,7 @@ mod tests {
     /// Connects all agencies, each declaring `records` records.
     fn declaring(records: u64, mut gathering: Gathering, last: u32) -> Gathering {
         for (i, agency) in gathering.spec().agencies.clone().iter().enumerate() {
-            gathering.present(agency, records, if i == 0 { last } else { 99 });
+            gathering.mark_present(agency, records, if i == 0 { last } else { 99 });
         }
         gathering
     }
@@ -173,10 +177,10 @@ mod tests {
         // The job specifies an epsilon, which needs less noise if all agencies support manifest version 11.
         assert_eq!([10, 11].map(|last| version(&fresh(last))), [3, 11]);
         assert!(fresh(3).outdated().is_empty());
-        let next = |last| gathered(Gathering::new(spec.clone()).going_on(), last);
+        let next = |last| gathered(Gathering::new(spec.clone()).with_predecessor(), last);
         assert_eq!(version(&next(4)), 4);
         assert_eq!(next(3).outdated(), [spec.agencies[0].as_str()]);
-        assert!(next(3).if_outdated().contains("another job's model"));
+        assert!(next(3).outdated_consequence().contains("another job's model"));
         assert!(next(4).outdated().is_empty());
     }
 
@@ -220,7 +224,7 @@ mod tests {
         let with = |records, last| declaring(records, Gathering::new(spec.clone()), last);
         let waiting = with(5_000_000, 8);
         assert_eq!(waiting.outdated(), ["a0"]);
-        assert!(waiting.if_outdated().contains("no room"));
+        assert!(waiting.outdated_consequence().contains("no room"));
         assert!(with(5_000_000, 9).outdated().is_empty() && with(1000, 3).outdated().is_empty());
         // They come back with smaller tables.
         assert!(declaring(1000, waiting, 8).outdated().is_empty());

@@ -15,7 +15,7 @@ pub mod record;
 pub mod snapshot;
 
 pub use bridge::Bridge;
-pub use coordinator::{Coordinator, CoordinatorError, Standing};
+pub use coordinator::{Coordinator, CoordinatorError, TurnReadiness};
 pub use event::{Capacity, DurableUpdate, Effect, Event, Now, Refusal, Resume, Setup, Timeouts};
 pub use gathering::Gathering;
 pub use progress::{JobPhase, Progress};

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 /// The rank of a job that was interrupted in its key agreement. Nodes that have answered cannot release it any more, so it has
 /// to go first at the others.
-pub(crate) const FIRST: u64 = 0;
+pub(crate) const FIRST_RANK: u64 = 0;
 
 /// Bits of a rank that hold the time of submission.
 const TIME_BITS: u32 = 40;
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn ranks_follow_the_queue() {
         let ranks = [rank(i64::MIN, 0), rank(-2, 900), rank(-1, 5), rank(0, -1), rank(0, 4)];
-        assert!(ranks.is_sorted_by(|a, b| a < b) && ranks[0] > FIRST, "{ranks:?}");
+        assert!(ranks.is_sorted_by(|a, b| a < b) && ranks[0] > FIRST_RANK, "{ranks:?}");
     }
 
     #[test]

@@ -38,7 +38,7 @@ fn a_job_waits_for_approval_and_begins_without_a_new_session() {
     assert!(progress.step.contains("e (not-approved)"), "{}", progress.step);
     assert!(progress.missing.is_empty(), "its session is there");
     assert!(progress.asked.is_empty(), "it has answered");
-    f.pass(TIMEOUTS.gather / 2);
+    f.advance_clock(TIMEOUTS.gather / 2);
     assert_eq!(f.finished, None);
     let steps = f.steps.len();
     f.event(not_yet(4, "not-approved"));
@@ -89,7 +89,7 @@ fn who_is_busy_with_another_job_is_not_who_is_missing() {
 #[test]
 fn an_approval_that_does_not_come_ends_the_job_with_the_reason() {
     let mut f = with_one_waiting("not-approved");
-    f.pass(TIMEOUTS.gather + 1);
+    f.advance_clock(TIMEOUTS.gather + 1);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
     assert!(reason.contains("missing: e; not yet: e (not-approved)"), "{reason}");
 }
@@ -115,7 +115,7 @@ fn whoever_steps_back_in_the_middle_is_left_out_and_comes_back() {
     f.event(Event::Accepted(NodeIndex(4)));
     f.run(ALL);
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     let last = f.entries(KIND_ROUND).pop().unwrap_or_default();
@@ -148,7 +148,7 @@ fn when_too_many_step_back_the_job_waits_as_long_as_for_an_offer() {
     }
     f.run(ALL);
     for _ in 0..5 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, None);
     let step = f.coordinator.progress().step;
@@ -160,7 +160,7 @@ fn when_too_many_step_back_the_job_waits_as_long_as_for_an_offer() {
     }
     f.run(ALL);
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }

@@ -31,7 +31,7 @@ fn stall(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     }
     f.nodes[0].hold = Some(message);
     while f.nodes[0].held.is_empty() {
-        f.pass(1);
+        f.advance_clock(1);
     }
     f.nodes[0].hold = None;
 }
@@ -45,7 +45,7 @@ fn lose(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
 /// Finishes the job; one letter for each round: whole cohort, tolerant or empty.
 fn kinds(f: &mut Federation) -> String {
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     let letter = |entry: &serde_json::Value| match entry["attempt_kind"].as_str() {
         Some("whole-cohort") => 'W',

@@ -49,10 +49,10 @@ fn an_agency_that_never_comes_is_named() {
     let mut f = Federation::new();
     (0..4).for_each(|i| f.connect(i));
     f.run(ALL);
-    f.pass(TIMEOUTS.gather - 1);
+    f.advance_clock(TIMEOUTS.gather - 1);
     assert_eq!(f.finished, None);
     assert_eq!(f.coordinator.progress().waiting_for, ["e"]);
-    f.pass(1);
+    f.advance_clock(1);
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.ends_with("missing: e"), "{reason}");
 }
@@ -73,7 +73,7 @@ fn a_lost_agency_is_named_and_comes_back() {
         f.run(12);
         f.connect(3);
         f.run(ALL);
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
         assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{moment}");
         let rounds = f.entries(KIND_ROUND);
         let without = rounds.iter().filter(|r| names(&r["survivors"]).len() == 4).count();
@@ -94,7 +94,7 @@ fn a_mute_agency_is_waited_for_once_per_step_and_left_out() {
     f.nodes[1].mute = true;
     f.run(ALL);
     for _ in 0..20 {
-        f.pass(TIMEOUTS.train);
+        f.advance_clock(TIMEOUTS.train);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     let rounds = f.entries(KIND_ROUND);
@@ -111,10 +111,10 @@ fn too_few_agencies_are_waited_for_and_then_named() {
     f.disconnect(0);
     f.disconnect(1);
     f.run(ALL);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     assert_eq!(f.finished, None);
     assert_eq!(f.coordinator.progress().missing, ["a", "b"]);
-    f.pass(TIMEOUTS.rejoin);
+    f.advance_clock(TIMEOUTS.rejoin);
     let (complete, reason) = f.finished.clone().unwrap();
     assert!(!complete && reason.contains("missing: a, b"), "{reason}");
     assert_eq!(f.entries(KIND_END)[0]["complete"], false);
@@ -134,7 +134,7 @@ fn a_killed_coordinator_goes_on_where_it_was() {
         f.restart();
         f.connect_all();
         f.run(ALL);
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
         assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{moment}");
         let rounds = f.entries(KIND_ROUND);
         let numbers: Vec<_> = rounds.iter().map(|r| r["round"].as_u64().unwrap()).collect();
@@ -155,7 +155,7 @@ fn garbage_is_blamed_on_its_sender_and_hurts_nobody_else() {
     }
     f.event(Event::Secagg(NodeIndex(4), vec![0xff; 40].into()));
     f.run(ALL);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     let blamed = f.entries(KIND_AGENCY);
     assert_eq!(
@@ -205,7 +205,7 @@ fn talking_without_progress_does_not_renew_a_deadline() {
         let (node, text) = (NodeIndex(1), "still here".to_owned());
         f.event(Event::Reported { node, round: 99, attempt: 0, lacks_state: false, text });
         f.event(Event::Accepted(NodeIndex(1)));
-        f.pass(TIMEOUTS.train / 2);
+        f.advance_clock(TIMEOUTS.train / 2);
     }
     assert!(f.coordinator.state().completed > before);
     assert!(f.entries(KIND_AGENCY).is_empty(), "and leaves nothing in the record");

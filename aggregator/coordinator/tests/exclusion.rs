@@ -18,7 +18,7 @@ fn names(value: &serde_json::Value) -> Vec<&str> {
 
 fn assert_done(f: &mut Federation) {
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
@@ -58,7 +58,7 @@ fn with_trouble_at(mut f: Federation, nodes: &[u16]) -> Federation {
 
 #[test]
 fn a_job_begins_without_an_agency_that_cannot_read_its_data() {
-    let mut f = with_trouble_at(Federation::asking(), &[2]);
+    let mut f = with_trouble_at(Federation::for_query(), &[2]);
     assert_done(&mut f);
     for round in f.entries(KIND_ROUND) {
         assert_eq!(names(&round["cohort"]), ["a", "b", "d", "e"]);
@@ -74,7 +74,7 @@ fn a_job_begins_without_an_agency_that_cannot_read_its_data() {
 
 #[test]
 fn it_has_its_trouble_alone_only_as_long_as_the_others_are_enough() {
-    let f = with_trouble_at(Federation::asking(), &[2, 3]);
+    let f = with_trouble_at(Federation::for_query(), &[2, 3]);
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.starts_with("d refuses the job: schema-mismatch"), "{reason}");
 }
@@ -114,7 +114,7 @@ fn nodes_that_missed_rounds_share_one_copy_of_the_state() {
     }
     // The reports come before the answers with which the next attempt begins.
     f.run(ALL);
-    f.pass(TIMEOUTS.step);
+    f.advance_clock(TIMEOUTS.step);
     assert_done(&mut f);
     let ours: Vec<_> = f.states.iter().filter(|(n, _)| n.0 < 2).collect();
     assert_eq!(ours.len(), 2);
@@ -214,7 +214,7 @@ fn a_job_that_too_few_are_left_for_names_who_is_out_and_why() {
     assert!(!progress.waiting_for.contains(&"b".to_owned()) && progress.missing.is_empty());
     f.event(refused(2));
     for _ in 0..5 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     let (complete, reason) = f.finished.unwrap();
     let expected = "agencies are left that could take part (b, c: it refused the job: approval-refused: a data steward \
@@ -238,7 +238,7 @@ fn an_agency_that_is_out_of_the_job_or_busy_hears_its_end() {
         let rounds = f.entries(KIND_ROUND);
         let last = rounds.last().map(|round| names(&round["cohort"]));
         assert_eq!(last, Some(vec!["a", "b", "d", "e"]), "{refusal:?}");
-        assert_eq!(f.told_end, [0, 1, 2, 3, 4].map(NodeIndex), "{refusal:?}");
+        assert_eq!(f.notified_of_end, [0, 1, 2, 3, 4].map(NodeIndex), "{refusal:?}");
     }
 }
 
@@ -253,6 +253,6 @@ fn garbage_of_a_node_that_is_gone_is_still_named() {
     f.nodes[0].mute = false;
     let what: Vec<_> = f.entries(KIND_AGENCY).iter().map(|e| e["what"].clone()).collect();
     assert_eq!(what, ["report", "fault"]);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     assert_done(&mut f);
 }

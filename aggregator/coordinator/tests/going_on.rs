@@ -31,9 +31,9 @@ fn ended(f: &Federation) {
 #[test]
 fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once() {
     let old = cancelled();
-    let last = old.coordinator.state().whole().unwrap();
-    let mut f = Federation::going_on(&old);
-    let first = f.coordinator.state().whole().unwrap();
+    let last = old.coordinator.state().load().unwrap();
+    let mut f = Federation::continuing(&old);
+    let first = f.coordinator.state().load().unwrap();
     assert_eq!((first.completed, &first.parameters), (0, &last.parameters));
     assert_eq!(first.normalisation, last.normalisation);
     assert_ne!(first.parameters, f.job.initial_state().parameters);
@@ -43,7 +43,7 @@ fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once(
     ended(&f);
     let started: Vec<u16> = f.started.iter().map(|node| node.0).collect();
     assert_eq!(started, [0, 1, 2, 3, 4]);
-    assert!(f.nodes.iter().all(|node| *node.state() == f.coordinator.state().whole().unwrap()));
+    assert!(f.nodes.iter().all(|node| *node.state() == f.coordinator.state().load().unwrap()));
 }
 
 /// A node that reconnects before the first round is certified may have lost the model.
@@ -51,13 +51,13 @@ fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once(
 fn it_is_sent_again_to_whoever_was_away_and_after_a_crash_of_the_aggregator() {
     let old = cancelled();
     let events = {
-        let mut f = Federation::going_on(&old);
+        let mut f = Federation::continuing(&old);
         f.connect_all();
         (0..).find(|_| f.coordinator.state().completed > 0 || f.run(1) == 0).unwrap()
     };
     let mut again = 0;
     for at in (5..events).step_by(9) {
-        let mut f = Federation::going_on(&old);
+        let mut f = Federation::continuing(&old);
         f.connect_all();
         f.run(at);
         let before = f.started.len();
@@ -66,7 +66,7 @@ fn it_is_sent_again_to_whoever_was_away_and_after_a_crash_of_the_aggregator() {
         for _ in 0..20 {
             f.run(ALL);
             if f.finished.is_none() {
-                f.pass(TIMEOUTS.step);
+                f.advance_clock(TIMEOUTS.step);
             }
         }
         ended(&f);

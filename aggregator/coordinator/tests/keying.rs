@@ -26,7 +26,7 @@ fn in_keying() -> Federation {
 
 fn assert_done(f: &mut Federation) {
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
@@ -109,7 +109,7 @@ fn an_agreement_that_fails_is_tried_again() {
     f.connect_all();
     f.run(ALL);
     f.nodes[0].mute = false;
-    f.pass(TIMEOUTS.step);
+    f.advance_clock(TIMEOUTS.step);
     f.nodes[1].mute = false;
     assert_done(&mut f);
     assert_eq!(f.entries(KIND_EPOCH)[0]["epoch"], 2);
@@ -123,9 +123,9 @@ fn epochs_are_not_tried_for_ever() {
     f.connect_all();
     for _ in 0..MAX_EPOCHS {
         assert_eq!(f.finished, None);
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
-    f.pass(TIMEOUTS.step);
+    f.advance_clock(TIMEOUTS.step);
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.starts_with("key agreement failed"), "{reason}");
 }
@@ -136,7 +136,7 @@ fn with_too_few_left_there_is_no_other_epoch() {
     garbage(&mut f, 3);
     garbage(&mut f, 4);
     f.run(ALL);
-    f.pass(TIMEOUTS.step);
+    f.advance_clock(TIMEOUTS.step);
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.starts_with("key agreement failed"), "{reason}");
 }

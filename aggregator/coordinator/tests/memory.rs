@@ -33,7 +33,7 @@ fn four_unfinished_uploads_a_dropout_and_the_step_take_the_sum_and_a_few_chunks(
     // All chunks of the last node have arrived, and must be subtracted from the sum again.
     assert!(!f.nodes[4].held.is_empty());
     f.disconnect(4);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     assert!(f.finished.clone().unwrap().0);
     assert_eq!(f.entries(KIND_ROUND)[1]["dropped"], serde_json::json!(["e"]));
     let (peak, chunks) = (peak(), 10 * 4 * CHUNK_LANES);
@@ -48,7 +48,7 @@ fn a_model_that_cannot_be_read_back_halts_the_job_until_a_restart() {
     f.run_to_round(2);
     UNREADABLE.set(true);
     f.run(ALL);
-    f.pass(2 * TIMEOUTS.rejoin);
+    f.advance_clock(2 * TIMEOUTS.rejoin);
     assert_eq!((f.coordinator.state().completed, &f.finished), (2, &None));
     let said = f.coordinator.progress().step;
     assert!(said.contains("a bad sector") && said.contains("start the service again"), "{said}");
@@ -56,6 +56,6 @@ fn a_model_that_cannot_be_read_back_halts_the_job_until_a_restart() {
     f.restart();
     f.connect_all();
     f.run(ALL);
-    f.pass(TIMEOUTS.step);
+    f.advance_clock(TIMEOUTS.step);
     assert!(f.finished.clone().unwrap().0);
 }

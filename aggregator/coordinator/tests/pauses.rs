@@ -39,9 +39,9 @@ fn an_upload_goes_on_at_the_chunk_that_is_due() {
     let mut f = in_the_middle_of_an_upload();
     f.disconnect(0);
     f.run(ALL);
-    f.pass(TIMEOUTS.step / 4);
+    f.advance_clock(TIMEOUTS.step / 4);
     assert_eq!(f.entries(KIND_ROUND).len(), 1, "it is waited for");
-    f.come_back(0);
+    f.reconnect(0);
     f.run(ALL);
     let left = f.nodes[0].held.iter().collect::<Vec<_>>();
     assert!(matches!(left[0], NodeMessage::MaskedChunk(chunk) if chunk.index == 2), "{left:?}");
@@ -64,7 +64,7 @@ fn who_is_away_for_too_long_or_has_lost_its_vector_leaves_the_attempt() {
             f.connect(0);
             f.run(ALL);
         } else {
-            f.pass(TIMEOUTS.step / 3);
+            f.advance_clock(TIMEOUTS.step / 3);
         }
         let rounds = f.entries(KIND_ROUND);
         assert!(rounds.len() > 1, "{lost}: the others go on");
@@ -102,7 +102,7 @@ fn a_few_that_say_they_are_ahead_sit_out_and_more_hold_the_job_with_the_reason()
     (1..5).for_each(|i| f.connect(i));
     f.run(ALL);
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     let without_a = |r: &serde_json::Value| !names(&r["survivors"]).contains(&"a");
@@ -117,9 +117,13 @@ fn a_few_that_say_they_are_ahead_sit_out_and_more_hold_the_job_with_the_reason()
     f.run(ALL);
     (2..5).for_each(|i| f.connect(i));
     f.run(ALL);
-    f.pass(10 * TIMEOUTS.rejoin);
+    f.advance_clock(10 * TIMEOUTS.rejoin);
     let reason = f.coordinator.progress().step;
-    for words in ["restored from a backup", "up to 5 certified rounds, here 1", "Agencies that are ahead: a, b"] {
+    for words in [
+        "restored from a backup",
+        "up to 5 certified rounds, here 1",
+        "Agencies that are ahead: a, b",
+    ] {
         assert!(reason.contains(words), "{reason}");
     }
     // The job can resume from the latest state, so no agency is notified of an end.
@@ -133,7 +137,7 @@ fn a_few_that_say_they_are_ahead_sit_out_and_more_hold_the_job_with_the_reason()
     f.restart();
     f.connect_ahead(0, 4);
     f.run(ALL);
-    f.pass(10 * TIMEOUTS.rejoin);
+    f.advance_clock(10 * TIMEOUTS.rejoin);
     assert_eq!((f.finished.clone(), f.entries(KIND_END).len()), (None, 0));
 }
 
@@ -147,7 +151,7 @@ fn a_service_that_is_asked_to_stop_ends_its_attempt_and_begins_no_other() {
     assert!(!f.coordinator.in_attempt());
     assert_eq!(f.coordinator.state().completed, 2, "the attempt came to its end");
     for _ in 0..10 {
-        f.pass(TIMEOUTS.rejoin);
+        f.advance_clock(TIMEOUTS.rejoin);
     }
     assert_eq!((f.coordinator.state().completed, f.finished.clone()), (2, None));
     // The next process resumes the job.
@@ -155,7 +159,7 @@ fn a_service_that_is_asked_to_stop_ends_its_attempt_and_begins_no_other() {
     f.connect_all();
     f.run(ALL);
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     assert_eq!(f.entries(KIND_ABORT).len(), 0);
@@ -169,7 +173,7 @@ fn with_one_dead_the_others_go_on_after_a_moment_and_not_a_whole_step() {
     f.restart();
     (1..5).for_each(|i| f.connect(i));
     f.run(ALL);
-    f.pass(TIMEOUTS.step / 10);
+    f.advance_clock(TIMEOUTS.step / 10);
     assert!(f.coordinator.state().completed > 1, "{:?}", f.coordinator.progress());
 }
 
@@ -182,7 +186,7 @@ fn without_noise_everybody_is_waited_for_and_waiting_uses_up_no_attempt() {
     for _ in 0..5 {
         f.disconnect(2);
         f.run(ALL);
-        f.pass(TIMEOUTS.rejoin / 2);
+        f.advance_clock(TIMEOUTS.rejoin / 2);
         let progress = f.coordinator.progress();
         assert!(!f.coordinator.in_attempt() && progress.missing == ["c"], "{progress:?}");
         f.connect(2);
@@ -190,7 +194,7 @@ fn without_noise_everybody_is_waited_for_and_waiting_uses_up_no_attempt() {
     }
     f.run(ALL);
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     let whole = |r: &serde_json::Value| names(&r["survivors"]).len() == 5;

@@ -32,7 +32,7 @@ fn the_attempt_that_began_with_a_certificate_is_used_up_after_a_restart() {
     federation.restart();
     federation.connect_all();
     federation.run(100_000);
-    federation.pass(1000);
+    federation.advance_clock(1000);
     let rounds = federation.entries(tributary_coordinator::record::KIND_ROUND);
     assert_eq!((&rounds[0]["attempt"], &rounds[1]["attempt"]), (&0.into(), &1.into()));
 }

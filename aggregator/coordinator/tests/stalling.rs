@@ -32,7 +32,7 @@ fn let_go(f: &mut Federation) {
 
 fn assert_done(f: &mut Federation) {
     for _ in 0..20 {
-        f.pass(TIMEOUTS.step);
+        f.advance_clock(TIMEOUTS.step);
     }
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
@@ -48,7 +48,7 @@ fn a_chunk_sent_again_buys_no_time() {
     for _ in 0..4 {
         f.nodes[0].held.push_front(chunk.clone());
         f.release(0);
-        f.pass(TIMEOUTS.train / 2);
+        f.advance_clock(TIMEOUTS.train / 2);
     }
     let rounds = f.entries(KIND_ROUND);
     assert!(rounds.len() > 1, "the round waits for a node that repeats itself");
@@ -59,14 +59,14 @@ fn a_chunk_sent_again_buys_no_time() {
 /// Its agencies have reserved three attempts.
 #[test]
 fn a_question_whose_upload_breaks_has_another_attempt() {
-    let mut f = Federation::asking();
+    let mut f = Federation::for_query();
     hold(&mut f, &[0, 1, 2, 3, 4], uploads);
     f.connect_all();
     f.run(ALL);
     assert_eq!(f.coordinator.stage(), "uploading");
     f.disconnect(0);
     f.disconnect(1);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     assert_eq!((f.entries(KIND_ABORT).len(), &f.finished), (1, &None));
     let_go(&mut f);
     f.connect(0);
@@ -86,7 +86,7 @@ fn the_far_limit_grows_with_the_batches_of_uploads() {
     f.run(ALL);
     let started = f.now.millis;
     while let Some(i) = (0..5).find(|i| !f.nodes[*i].held.is_empty()) {
-        f.pass(TIMEOUTS.train - 1);
+        f.advance_clock(TIMEOUTS.train - 1);
         f.release(i);
     }
     assert!(f.now.millis - started > 20 * TIMEOUTS.train);
@@ -108,14 +108,14 @@ fn only_who_had_a_turn_is_late() {
         (0..5).filter(|i| !f.nodes[*i].held.is_empty()).collect()
     };
     assert_eq!(turns(&f), [0]);
-    f.pass(TIMEOUTS.step / 4);
+    f.advance_clock(TIMEOUTS.step / 4);
     assert_eq!(turns(&f), [0, 1]);
     for _ in 0..8 {
-        f.pass(TIMEOUTS.step / 4);
+        f.advance_clock(TIMEOUTS.step / 4);
     }
     assert_eq!(turns(&f), [0, 1, 2], "an attempt has a bound on its memory");
     let_go(&mut f);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     let aborts = f.entries(KIND_ABORT);
     assert_eq!(names(&aborts[0]["late"]), ["a", "b", "c"]);
     assert_done(&mut f);
@@ -132,21 +132,21 @@ fn every_stalled_turn_gives_one_more() {
     f.run(ALL);
     let step = TIMEOUTS.step / 4 - 1;
     f.release(1);
-    f.pass(step);
+    f.advance_clock(step);
     f.release(1);
     assert!(f.nodes[2].held.is_empty(), "nobody has stalled yet");
-    f.pass(step);
+    f.advance_clock(step);
     assert!(!f.nodes[2].held.is_empty(), "a stalls beside b");
     for _ in 0..4 {
         f.release(1);
         f.release(2);
-        f.pass(1);
+        f.advance_clock(1);
     }
     assert!(f.nodes[3].held.len() > 1, "b and c are done");
     while f.release(3) || f.release(2) {}
     let_go(&mut f);
     // The last one, e, had its turn after c; a is late.
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["a"]);
     assert_done(&mut f);
 }
@@ -158,7 +158,7 @@ fn who_was_late_in_a_certified_round_is_named_and_sits_out_the_next() {
     f.run_to_round(1);
     f.nodes[1].mute = true;
     f.run(ALL);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     f.nodes[1].mute = false;
     assert_done(&mut f);
     let rounds = f.entries(KIND_ROUND);
@@ -175,9 +175,9 @@ fn a_certain_result_waits_for_one_step_only() {
     f.run_to_round(1);
     hold(&mut f, &[4], |m| matches!(m, NodeMessage::ResultAck(_)));
     f.run(ALL);
-    f.pass(TIMEOUTS.step - 1);
+    f.advance_clock(TIMEOUTS.step - 1);
     assert_eq!(f.coordinator.state().completed, 1);
-    f.pass(1);
+    f.advance_clock(1);
     assert!(f.coordinator.state().completed > 1);
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["e"]);
 }
@@ -190,12 +190,12 @@ fn the_rest_gets_as_long_again_as_the_quorum_took() {
     f.run_to_round(1);
     hold(&mut f, &[0, 1, 2, 3, 4], |m| matches!(m, NodeMessage::ResultAck(_)));
     f.run(ALL);
-    f.pass(TIMEOUTS.step * 2);
+    f.advance_clock(TIMEOUTS.step * 2);
     let quorum = usize::from(f.job.plan().thresholds.quorum);
     (0..quorum).for_each(|i| assert!(f.release(i)));
-    f.pass(TIMEOUTS.step * 2 - 1);
+    f.advance_clock(TIMEOUTS.step * 2 - 1);
     assert_eq!(f.coordinator.state().completed, 1);
-    f.pass(1);
+    f.advance_clock(1);
     assert_eq!(f.coordinator.state().completed, 2);
 }
 
@@ -212,10 +212,10 @@ fn a_result_without_its_quorum_gets_the_long_time() {
     f.disconnect(4);
     f.run(ALL);
     (0..quorum - 1).for_each(|i| assert!(f.release(i)));
-    f.pass(TIMEOUTS.step * 2);
+    f.advance_clock(TIMEOUTS.step * 2);
     assert_eq!(f.coordinator.state().completed, 1, "it waits for the quorum");
     assert!(f.release(quorum - 1));
-    f.pass(TIMEOUTS.step);
+    f.advance_clock(TIMEOUTS.step);
     assert_eq!(f.coordinator.state().completed, 2);
 }
 
@@ -248,14 +248,14 @@ fn waiting_does_not_count_as_sitting_out() {
     f.nodes[4].mute = true;
     f.disconnect(0);
     f.run(ALL);
-    f.pass(TIMEOUTS.train);
+    f.advance_clock(TIMEOUTS.train);
     let abort = &f.entries(KIND_ABORT)[0];
     assert_eq!((names(&abort["late"]), abort.get("gone")), (vec!["e"], None));
     f.nodes[4].mute = false;
     f.disconnect(1);
     f.run(ALL);
     // The late agency would now be invited for lack of others, but the cohort is still too small.
-    f.pass(TIMEOUTS.step);
+    f.advance_clock(TIMEOUTS.step);
     assert_eq!(f.coordinator.progress().phase, JobPhase::Waiting);
     f.connect(0);
     f.connect(1);
@@ -274,10 +274,10 @@ fn a_stalled_turn_gives_one_more_only_once() {
     f.run_to_round(1);
     hold(&mut f, &[0, 1, 2], uploads);
     f.run(ALL);
-    f.pass(TIMEOUTS.step / 4);
+    f.advance_clock(TIMEOUTS.step / 4);
     for _ in 0..4 {
         f.release(1);
-        f.pass(TIMEOUTS.step / 4 - 1);
+        f.advance_clock(TIMEOUTS.step / 4 - 1);
     }
     assert_eq!(f.nodes[1].held.len(), 1, "b had the turn beside a");
     assert!(f.nodes[2].held.is_empty(), "a gave a turn twice");
@@ -295,7 +295,7 @@ fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
         f.run(ALL);
         for _ in 0..halves {
             f.event(Event::Computing(NodeIndex(computing)));
-            f.pass(TIMEOUTS.train / 2);
+            f.advance_clock(TIMEOUTS.train / 2);
         }
         assert_eq!(f.entries(KIND_ROUND).len() > 1, goes_on, "{halves} {computing}");
     }

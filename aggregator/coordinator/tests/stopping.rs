@@ -58,7 +58,7 @@ fn a_crash_at_any_moment_leaves_the_same_history() {
         for _ in 0..20 {
             f.run(ALL);
             if f.finished.is_none() {
-                f.pass(TIMEOUTS.step);
+                f.advance_clock(TIMEOUTS.step);
             }
         }
         ended_early(&f);
@@ -79,7 +79,7 @@ fn a_crash_between_the_last_evaluation_and_the_end_starts_no_further_round() {
     for _ in 0..20 {
         f.run(ALL);
         if f.finished.is_none() {
-            f.pass(TIMEOUTS.step);
+            f.advance_clock(TIMEOUTS.step);
         }
     }
     ended_early(&f);
@@ -97,12 +97,12 @@ fn a_node_that_missed_evaluations_gets_them_with_the_state() {
     for _ in 0..20 {
         f.run(ALL);
         if f.finished.is_none() {
-            f.pass(TIMEOUTS.step);
+            f.advance_clock(TIMEOUTS.step);
         }
     }
     assert!(f.finished.as_ref().unwrap().0, "{:?}", f.finished);
     assert!(!f.states.is_empty());
-    let own = &f.coordinator.state().whole().unwrap();
+    let own = &f.coordinator.state().load().unwrap();
     assert!(f.nodes[4].state().evaluations.is_some());
     assert_eq!(f.nodes[4].state(), own);
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tributary_dp::{Adversary, DpError, JobPrivacy};
 use tributary_job::{Operation, Plan};
 
-use crate::record::Record;
+use crate::record::JobLog;
 
 /// Charged attempts by kind of release; a kind that was never tried is left out.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -16,18 +16,18 @@ pub struct Charges(BTreeMap<Operation, u32>);
 
 impl Charges {
     /// Counts the attempts in a job log. An attempt that a crash left without an entry shows as a gap in the numbering.
-    pub fn of(record: &Record, plan: &Plan) -> Self {
+    pub fn from_log(record: &JobLog, plan: &Plan) -> Self {
         let mut charges = Self::default();
-        for (round, attempts) in (0..).zip(attempts(record, plan)) {
+        for (round, attempts) in (0..).zip(paid_attempts(record, plan)) {
             charges.add(round, attempts, plan);
         }
         let spent = record.end.as_ref().map_or(0, |end| end.attempts);
-        charges.add_of(plan.main().operation, spent.saturating_sub(charges.all()));
+        charges.add_for_kind(plan.main().operation, spent.saturating_sub(charges.total()));
         charges
     }
 
     /// Returns the number of charged attempts of all kinds.
-    pub fn all(&self) -> u32 {
+    pub fn total(&self) -> u32 {
         self.0.values().sum()
     }
 
@@ -39,23 +39,23 @@ impl Charges {
     /// Adds a round's attempts. Those after the last planned round count as the main kind.
     fn add(&mut self, round: u32, attempts: u32, plan: &Plan) {
         let operation = plan.operation(round).unwrap_or_else(|| plan.main());
-        self.add_of(operation.operation, attempts);
+        self.add_for_kind(operation.operation, attempts);
     }
 
-    fn add_of(&mut self, kind: Operation, attempts: u32) {
+    fn add_for_kind(&mut self, kind: Operation, attempts: u32) {
         if attempts > 0 {
             *self.0.entry(kind).or_default() += attempts;
         }
     }
 
     /// Returns the number of attempts of the kind with this name.
-    fn named(&self, kind: &str) -> u32 {
-        Operation::named(kind).and_then(|kind| self.0.get(&kind)).copied().unwrap_or(0)
+    fn count_by_name(&self, kind: &str) -> u32 {
+        Operation::from_name(kind).and_then(|kind| self.0.get(&kind)).copied().unwrap_or(0)
     }
 
     /// The privacy of these charges; `None` in mode `none`.
     pub fn privacy(&self, plan: &Plan) -> Option<JobPrivacy> {
-        plan.privacy.as_ref().map(|planned| planned.with_counts(|kind| self.named(kind)))
+        plan.privacy.as_ref().map(|planned| planned.with_counts(|kind| self.count_by_name(kind)))
     }
 }
 
@@ -65,10 +65,10 @@ impl Charges {
 ///
 /// # Errors
 /// From the accountant.
-pub fn epsilon_by_round(record: &Record, plan: &Plan) -> Result<Vec<f64>, DpError> {
-    let Some(job) = Charges::of(record, plan).privacy(plan) else { return Ok(Vec::new()) };
+pub fn epsilon_by_round(record: &JobLog, plan: &Plan) -> Result<Vec<f64>, DpError> {
+    let Some(job) = Charges::from_log(record, plan).privacy(plan) else { return Ok(Vec::new()) };
     let delta = job.guarantee(Adversary::Colluders)?.delta_terms.remaining;
-    by_round(plan, &job, delta, attempts(record, plan).into_iter().take(record.rounds.len()))
+    by_round(plan, &job, delta, paid_attempts(record, plan).into_iter().take(record.rounds.len()))
 }
 
 /// Estimates epsilon after each round of a job that has not started, assuming no retries. It is approximate because it
@@ -88,25 +88,25 @@ fn by_round(
     delta: f64,
     attempts: impl Iterator<Item = u32>,
 ) -> Result<Vec<f64>, DpError> {
-    let course = job.course(delta)?;
+    let course = job.running_epsilon(delta)?;
     let mut charges = Charges::default();
     let mut out = Vec::new();
     for (round, attempts) in (0..).zip(attempts) {
         charges.add(round, attempts, plan);
-        out.push(course.epsilon(|kind| charges.named(kind))?);
+        out.push(course.epsilon(|kind| charges.count_by_name(kind))?);
     }
     Ok(out)
 }
 
 /// Counts the possibly paid attempts of each certified round and the next: the highest logged attempt number plus one,
 /// minus those logged as unpaid. The count is at most one where [`Plan::pays_once`] holds.
-fn attempts(record: &Record, plan: &Plan) -> Vec<u32> {
+fn paid_attempts(record: &JobLog, plan: &Plan) -> Vec<u32> {
     let rounds = record.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = record.aborts.iter().map(|a| (a.round, a.attempt));
     let mut all = vec![0; record.rounds.len() + 1];
     for (round, attempt) in rounds.chain(aborts) {
-        if let Some(most) = all.get_mut(round as usize) {
-            *most = (u32::from(attempt) + 1).max(*most);
+        if let Some(count) = all.get_mut(round as usize) {
+            *count = (u32::from(attempt) + 1).max(*count);
         }
     }
     for abort in record.aborts.iter().filter(|abort| abort.unpaid) {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     /// Builds a job log with these successful attempt numbers. All earlier attempts were aborted.
-    fn record(winning: &[u16], spent: Option<u32>) -> Record {
+    fn record(winning: &[u16], spent: Option<u32>) -> JobLog {
         let entry = |(round, attempt): (usize, &u16)| RoundEntry {
             late: Vec::new(),
             gone: Vec::new(),
@@ -164,7 +164,7 @@ mod tests {
         let rounds = winning.iter().enumerate().map(entry);
         let end =
             |attempts| EndEntry { complete: true, reason: String::new(), rounds: 0, attempts };
-        Record {
+        JobLog {
             unmasked: false,
             rounds: rounds
                 .map(|entry| CertifiedRound { entry, transcript: String::new() })
@@ -173,22 +173,22 @@ mod tests {
             agencies: Vec::new(),
             accusations: Vec::new(),
             end: spent.map(end),
-            until: String::new(),
+            last_entry_at: String::new(),
             head: Head::default(),
         }
     }
 
     fn charges(statistics: u32, training: u32) -> Charges {
         let mut charges = Charges::default();
-        charges.add_of(Operation::Statistics, statistics);
-        charges.add_of(Operation::Training, training);
+        charges.add_for_kind(Operation::Statistics, statistics);
+        charges.add_for_kind(Operation::Training, training);
         charges
     }
 
     #[test]
     fn every_attempt_counts() {
         let plan = plan();
-        let of = |record: &Record| Charges::of(record, &plan);
+        let of = |record: &JobLog| Charges::from_log(record, &plan);
         assert_eq!(of(&record(&[0, 0, 0], None)), charges(1, 2));
         assert_eq!(of(&record(&[1, 0, 2], None)), charges(2, 4));
         assert_eq!(of(&record(&[0, 0], Some(5))), charges(1, 4));
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn a_training_round_counts_once_unless_spare_attempts_are_reserved() {
-        assert_eq!(Charges::of(&record(&[1, 0, 2], None), &plan_with(false)), charges(2, 2));
+        assert_eq!(Charges::from_log(&record(&[1, 0, 2], None), &plan_with(false)), charges(2, 2));
     }
 
     #[test]
@@ -228,7 +228,7 @@ mod tests {
         let curve = epsilon_by_round(&record, &plan).unwrap();
         assert_eq!(curve.len(), 12);
         assert!(curve.windows(2).all(|w| w[0] <= w[1]) && curve[0] > 0.0);
-        let job = Charges::of(&record, &plan).privacy(&plan).unwrap();
+        let job = Charges::from_log(&record, &plan).privacy(&plan).unwrap();
         let stated = job.epsilon().unwrap().epsilon;
         assert!((curve[11] / stated - 1.0).abs() < 1e-9, "{} {stated}", curve[11]);
     }

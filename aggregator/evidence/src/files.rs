@@ -40,7 +40,7 @@ pub struct RunDir(PathBuf);
 
 impl RunDir {
     /// Wraps a folder without checking its contents.
-    pub fn at(dir: &Path) -> Self {
+    pub fn new(dir: &Path) -> Self {
         Self(dir.to_owned())
     }
 
@@ -90,7 +90,7 @@ impl RunDir {
     }
 
     /// Reads an optional file. A missing one yields an empty string.
-    pub(crate) fn read_if_there(&self, name: &str) -> Result<String, EvidenceError> {
+    pub(crate) fn read_optional(&self, name: &str) -> Result<String, EvidenceError> {
         let path = self.0.join(name);
         match std::fs::read_to_string(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),

@@ -14,5 +14,5 @@ mod withdrawals;
 
 pub use error::EvidenceError;
 pub use files::{MANIFEST, MODELS, RECORD, RunDir, START, SUMS, StartFiles};
-pub use sources::{SOURCES, silent, sources};
+pub use sources::{SOURCES, agencies_without_statement, sources};
 pub use withdrawals::{WITHDRAWALS, withdrawals};

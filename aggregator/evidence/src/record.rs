@@ -73,7 +73,7 @@ pub struct CertifiedRound {
 
 /// A job log whose hash chain and signatures have been verified.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Record {
+pub struct JobLog {
     /// Whether the log states that vectors were added unmasked, so that no round has a certificate.
     pub unmasked: bool,
     /// Certified rounds in order.
@@ -87,12 +87,12 @@ pub struct Record {
     /// The last entry, if the job is over.
     pub end: Option<EndEntry>,
     /// When its last entry was made, by the aggregator's clock: RFC 3339.
-    pub until: String,
+    pub last_entry_at: String,
     /// The head of the log.
     pub head: Head,
 }
 
-impl Record {
+impl JobLog {
     /// Training rounds that stayed empty because their paid attempt was lost.
     #[must_use]
     pub fn empty_rounds(&self) -> u32 {
@@ -134,8 +134,8 @@ impl Record {
 
 /// An incremental reader of a growing job log, which verifies each line once.
 #[derive(Debug, Default)]
-pub struct Reader {
-    record: Record,
+pub struct JobLogReader {
+    record: JobLog,
     /// The epoch of the rounds that follow.
     epoch: Option<EpochEntry>,
 }
@@ -144,7 +144,7 @@ pub struct Reader {
 ///
 /// # Errors
 /// The first line that is changed, missing, out of order, forged or not understood.
-pub fn read(path: &Path, manifest: &str, key: &[u8; 32]) -> Result<Record, EvidenceError> {
+pub fn read(path: &Path, manifest: &str, key: &[u8; 32]) -> Result<JobLog, EvidenceError> {
     let file = File::open(path).map_err(EvidenceError::io(path))?;
     parse(&path.display().to_string(), BufReader::new(file), manifest, key)
 }
@@ -158,8 +158,8 @@ pub fn parse(
     lines: impl BufRead,
     manifest: &str,
     key: &[u8; 32],
-) -> Result<Record, EvidenceError> {
-    Ok(Reader::default().read_on(what, lines, manifest, key)?.record)
+) -> Result<JobLog, EvidenceError> {
+    Ok(JobLogReader::default().read_more(what, lines, manifest, key)?.record)
 }
 
 /// Reads a job log using the manifest and key in its own first entry. This shows internal consistency, but is only as
@@ -167,7 +167,7 @@ pub fn parse(
 ///
 /// # Errors
 /// As [`read`].
-pub fn read_own(path: &Path) -> Result<Record, EvidenceError> {
+pub fn read_self_described(path: &Path) -> Result<JobLog, EvidenceError> {
     let text = std::fs::read_to_string(path).map_err(EvidenceError::io(path))?;
     let refuse = |problem: String| EvidenceError::refused(path.display().to_string(), problem);
     let first = text.lines().next().ok_or_else(|| refuse("is empty".into()))?;
@@ -180,10 +180,10 @@ pub fn read_own(path: &Path) -> Result<Record, EvidenceError> {
     read(path, &manifest, &key.0)
 }
 
-impl Reader {
+impl JobLogReader {
     /// Returns the log as read so far.
     #[must_use]
-    pub fn record(&self) -> &Record {
+    pub fn record(&self) -> &JobLog {
         &self.record
     }
 
@@ -191,7 +191,7 @@ impl Reader {
     ///
     /// # Errors
     /// As [`read`].
-    pub fn read_on(
+    pub fn read_more(
         mut self,
         what: &str,
         lines: impl BufRead,
@@ -200,20 +200,20 @@ impl Reader {
     ) -> Result<Self, EvidenceError> {
         let refuse = |problem: String| EvidenceError::refused(what, problem);
         // A broken chain is reported in preference to an invalid entry.
-        let mut sorted = Ok(());
+        let mut added = Ok(());
         let head = verify_lines_after(self.record.head.clone(), lines, key, |entry| {
-            if sorted.is_ok() {
-                sorted = self.sort(entry, manifest);
+            if added.is_ok() {
+                added = self.add_entry(entry, manifest);
             }
         });
         self.record.head = head.map_err(|e| refuse(e.to_string()))?;
-        sorted.map_err(refuse)?;
+        added.map_err(refuse)?;
         if self.record.head.length == 0 { Err(refuse("is empty".into())) } else { Ok(self) }
     }
 
-    fn sort(&mut self, entry: &Entry, manifest: &str) -> Result<(), String> {
+    fn add_entry(&mut self, entry: &Entry, manifest: &str) -> Result<(), String> {
         let Self { record, epoch } = self;
-        record.until.clone_from(&entry.at);
+        record.last_entry_at.clone_from(&entry.at);
         if entry.sequence == 0 {
             let recorded = canonical_json(&entry.body).map_err(|e| e.to_string())?;
             let other = "does not begin with this run's manifest: it is the log of another job";
@@ -238,12 +238,12 @@ impl Reader {
             }
             KIND_ABORT => record.aborts.push(body(entry)?),
             KIND_AGENCY => {
-                let said: AgencyEntry = body(entry)?;
-                if let Some(evidence) = said.evidence.clone() {
-                    let agency = said.agency.clone();
+                let incident: AgencyEntry = body(entry)?;
+                if let Some(evidence) = incident.evidence.clone() {
+                    let agency = incident.agency.clone();
                     record.accusations.push(Accusation { agency, evidence });
                 }
-                record.agencies.push(said);
+                record.agencies.push(incident);
             }
             KIND_END => record.end = Some(body(entry)?),
             other => return Err(format!("line {}: unknown kind {other:?}", entry.sequence + 1)),
@@ -265,7 +265,7 @@ mod tests {
     use tributary_secagg::Identity;
 
     /// Writes a job log of these entries and reads it back.
-    fn reread(entries: &[(&str, Value)], manifest: &str) -> Result<Record, EvidenceError> {
+    fn reread(entries: &[(&str, Value)], manifest: &str) -> Result<JobLog, EvidenceError> {
         let identity = Identity::from_seed(&[7; 32]).unwrap();
         let mut chain = Chain::new();
         let lines: Vec<String> = entries
@@ -296,7 +296,10 @@ mod tests {
             reread(&[manifest, (KIND_EPOCH, epoch), (KIND_ABORT, abort), end()], r#"{"a":1}"#);
         let record = record.unwrap();
         assert_eq!((record.aborts.len(), record.head.length), (1, 4));
-        assert_eq!((record.end.unwrap().attempts, record.until.get(..10)), (2, Some("2026-01-01")));
+        assert_eq!(
+            (record.end.unwrap().attempts, record.last_entry_at.get(..10)),
+            (2, Some("2026-01-01"))
+        );
     }
 
     #[test]

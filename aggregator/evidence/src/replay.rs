@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_job::EvaluationPoint;
 use tributary_job::plan::OperationPlan;
 use tributary_job::query::Answer;
-use tributary_job::{AttemptKind, AttemptPlan, Job, ModelState, Origin, Plan, StartError};
+use tributary_job::{AttemptKind, AttemptPlan, Job, ModelState, Plan, Predecessor, StartError};
 use tributary_secagg::{
     Digest, Evidence, Lanes, Limits, NodeIndex, NodeSet, Party, ResultQc, RoundView, VectorKind,
     context, vector_root,
@@ -17,7 +17,7 @@ use tributary_secagg::{
 
 use crate::error::EvidenceError;
 use crate::files::{MANIFEST, RunDir, START};
-use crate::record::{self, Accusation, CertifiedRound, Record};
+use crate::record::{self, Accusation, CertifiedRound, JobLog};
 
 /// The verified outcome of a run.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct Replay {
     /// The job.
     pub job: Job,
     /// The job log.
-    pub record: Record,
+    pub record: JobLog,
     /// The state after the last certified round.
     pub state: ModelState,
     /// Published sums of the evaluation rounds, packed lanes by round.
@@ -39,7 +39,7 @@ impl Replay {
     ///
     /// # Errors
     /// [`EvidenceError::Refused`] at the first failed check.
-    pub fn of(run: &RunDir) -> Result<Self, EvidenceError> {
+    pub fn verify(run: &RunDir) -> Result<Self, EvidenceError> {
         replay(run, |_, _| Ok(()))
     }
 
@@ -53,7 +53,7 @@ impl Replay {
             .record
             .rounds
             .first()
-            .filter(|_| self.job.spec().is_question() && !self.job.plan().is_analysis);
+            .filter(|_| self.job.spec().is_query() && !self.job.plan().is_analysis);
         let Some(CertifiedRound { entry, .. }) = round else { return Ok(None) };
         let answer = self.job.answer(&run.read_sum(entry.round)?, entry.summands());
         answer.map(Some).map_err(|error| EvidenceError::refused("the answer", error))
@@ -67,7 +67,7 @@ impl Replay {
 
     /// The evaluation rounds, in order.
     #[must_use]
-    pub fn points(&self) -> Vec<EvaluationPoint> {
+    pub fn evaluation_points(&self) -> Vec<EvaluationPoint> {
         self.job.evaluation_points(self.sums())
     }
 
@@ -120,34 +120,35 @@ pub fn replay_with<E: From<EvidenceError>>(
     let (mut previous, mut evaluations) = (Digest::ZERO, BTreeMap::new());
     let mut remarks = BTreeSet::new();
     visit(plan, &state)?;
-    let places = job.manifest().roster.iter().map(|entry| entry.agency.as_str()).zip(0..);
-    let places: BTreeMap<&str, u16> = places.collect();
+    let indices = job.manifest().roster.iter().map(|entry| entry.agency.as_str()).zip(0..);
+    let indices: BTreeMap<&str, u16> = indices.collect();
     for (number, round) in (1..).zip(&record.rounds) {
-        let step = Step { job: &job, places: &places, state: &state, round };
+        let step = Step { job: &job, indices: &indices, state: &state, round };
         let at = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
         };
         let certified = match record.unmasked {
             true => None,
-            false => Some(step.certificate(previous).map_err(at)?),
+            false => Some(step.verify_certificate(previous).map_err(at)?),
         };
         let sum = run.read_sum(round.entry.round)?;
         let next = match &certified {
-            Some(certificate) => step.next(certificate, &sum),
-            None => {
-                step.stated(&sum, hashes == StateHashes::Every || number == record.rounds.len())
-            }
+            Some(certificate) => step.apply_certified(certificate, &sum),
+            None => step.apply_uncertified(
+                &sum,
+                hashes == StateHashes::Every || number == record.rounds.len(),
+            ),
         };
         let next = next.map_err(at)?;
         previous = certified.map_or(Digest::ZERO, |certificate| certificate.digest());
         let operation = step.operation().map_err(at)?;
         // Training sums are large, and are needed only to compute the state.
-        if !operation.operation.trains()
+        if !operation.operation.is_training()
             && let Some(lanes) = operation.unpack(&sum)
         {
             remarks.extend(operation.remarks(job.spec(), &lanes, round.entry.summands()));
         }
-        if operation.operation.measures() {
+        if operation.operation.is_evaluation() {
             evaluations.insert(round.entry.round, sum);
         }
         state = next;
@@ -176,7 +177,8 @@ fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
         Some(_) => {
             let files = run.read_start()?;
             let other = files.manifest.trim_ascii_end();
-            let origin = Origin::of(job.manifest(), other, &files.certificate).map_err(refuse)?;
+            let origin =
+                Predecessor::verify(job.manifest(), other, &files.certificate).map_err(refuse)?;
             Some(origin.model(&files.state).map_err(refuse)?)
         }
     };
@@ -187,7 +189,7 @@ fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
 struct Step<'a> {
     job: &'a Job,
     /// Each agency's index in the roster.
-    places: &'a BTreeMap<&'a str, u16>,
+    indices: &'a BTreeMap<&'a str, u16>,
     state: &'a ModelState,
     round: &'a CertifiedRound,
 }
@@ -195,7 +197,7 @@ struct Step<'a> {
 impl Step<'_> {
     /// Verifies the round's certificate: a quorum of the roster signed exactly what the entry says, in the
     /// context that follows from plan, state, keys and cohort.
-    fn certificate(&self, previous: Digest) -> Result<ResultQc, String> {
+    fn verify_certificate(&self, previous: Digest) -> Result<ResultQc, String> {
         let entry = &self.round.entry;
         let operation = self.operation()?;
         let bytes = hex::decode(&entry.certificate).map_err(|e| format!("certificate: {e}"))?;
@@ -234,10 +236,10 @@ impl Step<'_> {
     /// Validates and returns the round's cohort and survivors.
     fn members(&self) -> Result<(NodeSet, NodeSet), String> {
         let entry = &self.round.entry;
-        let cohort = self.set("cohort", &entry.cohort)?;
-        let survivors = self.set("survivors", &entry.survivors)?;
+        let cohort = self.node_set("cohort", &entry.cohort)?;
+        let survivors = self.node_set("survivors", &entry.survivors)?;
         if !survivors.is_subset(&cohort)
-            || self.set("dropped", &entry.dropped)? != cohort.difference(&survivors)
+            || self.node_set("dropped", &entry.dropped)? != cohort.difference(&survivors)
         {
             return Err("cohort, survivors and dropped are inconsistent".into());
         }
@@ -252,13 +254,13 @@ impl Step<'_> {
     }
 
     /// The state after the round, if the sum is the certified one and leads to the certified state.
-    fn next(&self, qc: &ResultQc, sum: &[u8]) -> Result<ModelState, String> {
+    fn apply_certified(&self, qc: &ResultQc, sum: &[u8]) -> Result<ModelState, String> {
         let operation = self.operation()?;
         let lanes = self.lanes(sum)?;
         if vector_root(VectorKind::Sum, &qc.context, operation.lanes(), &lanes) != qc.sum_root {
             return Err("the sum is not the one that the agencies certified".into());
         }
-        let next = self.applied(&lanes)?;
+        let next = self.apply_lanes(&lanes)?;
         if next.hash(&self.job.hash()) != qc.state_hash {
             return Err("the sum leads to a state other than the certified one".into());
         }
@@ -266,12 +268,12 @@ impl Step<'_> {
     }
 
     /// Applies an uncertified simulation round. With `checks_hash`, the result must match the logged state hash.
-    fn stated(&self, sum: &[u8], checks_hash: bool) -> Result<ModelState, String> {
+    fn apply_uncertified(&self, sum: &[u8], checks_hash: bool) -> Result<ModelState, String> {
         if !self.round.entry.certificate.is_empty() {
             return Err("has a certificate, but unmasked simulations produce none".into());
         }
         self.members()?;
-        let next = self.applied(&self.lanes(sum)?)?;
+        let next = self.apply_lanes(&self.lanes(sum)?)?;
         if checks_hash && next.hash(&self.job.hash()).to_string() != self.round.entry.state_hash {
             return Err("the sum leads to a state other than the one in the job log".into());
         }
@@ -286,7 +288,7 @@ impl Step<'_> {
         })
     }
 
-    fn applied(&self, lanes: &Lanes) -> Result<ModelState, String> {
+    fn apply_lanes(&self, lanes: &Lanes) -> Result<ModelState, String> {
         let sum = self.operation()?.from_lanes(lanes);
         self.job.apply(self.state, &sum, self.round.entry.summands()).map_err(|e| e.to_string())
     }
@@ -315,10 +317,10 @@ impl Step<'_> {
         operation.ok_or_else(|| format!("the plan has only {} rounds", plan.rounds))
     }
 
-    fn set(&self, what: &str, names: &[String]) -> Result<NodeSet, String> {
+    fn node_set(&self, what: &str, names: &[String]) -> Result<NodeSet, String> {
         let mut set = NodeSet::new(self.job.roster().size());
         for name in names {
-            let index = self.places.get(name.as_str()).copied();
+            let index = self.indices.get(name.as_str()).copied();
             let index = index.ok_or_else(|| format!("{what}: {name} is not in the roster"))?;
             if !set.insert(NodeIndex(index)) {
                 return Err(format!("{what}: {name} is named twice"));
@@ -341,17 +343,18 @@ fn check_accusation(job: &Job, accusation: &Accusation) -> Result<(), String> {
     Ok(())
 }
 
-fn check_end(plan: &Plan, record: &Record, state: &ModelState) -> Result<(), EvidenceError> {
+fn check_end(plan: &Plan, record: &JobLog, state: &ModelState) -> Result<(), EvidenceError> {
     let certified = record.rounds.len() as u32;
     let refuse = |problem: String| Err(EvidenceError::refused("record", problem));
     match &record.end {
-        Some(end) if end.rounds != certified => {
-            refuse(format!("its last entry reports {} rounds, but {certified} are certified", end.rounds))
-        }
+        Some(end) if end.rounds != certified => refuse(format!(
+            "its last entry reports {} rounds, but {certified} are certified",
+            end.rounds
+        )),
         Some(end) if end.complete != plan.next(state).is_none() => {
-            let said = if end.complete { "is complete" } else { "was not completed" };
+            let claim = if end.complete { "is complete" } else { "was not completed" };
             refuse(format!(
-                "its last entry says that the job {said}, which contradicts the certified sums of its {certified} \
+                "its last entry says that the job {claim}, which contradicts the certified sums of its {certified} \
                  rounds"
             ))
         }

@@ -21,12 +21,12 @@ pub const SOURCES: &str = "sources.jsonl";
 /// [`EvidenceError::Refused`] for a line that no agency of the job has signed for it, and where one is missing although
 /// every agency's software makes them.
 pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, EvidenceError> {
-    let sources = read(&replay.job, &run.read_if_there(SOURCES)?)?;
-    let has_all = replay.job.manifest().version().is_ok_and(Version::knows_studies);
+    let sources = read(&replay.job, &run.read_optional(SOURCES)?)?;
+    let requires_all = replay.job.manifest().version().is_ok_and(Version::supports_studies);
     // An unmasked simulation has no signed statements.
-    let has_all = has_all && !replay.record.unmasked;
-    match without(&survivors(replay), &sources).first() {
-        Some(agency) if has_all => {
+    let requires_all = requires_all && !replay.record.unmasked;
+    match missing_from(&survivors(replay), &sources).first() {
+        Some(agency) if requires_all => {
             let problem = format!("{agency} took part, and its statement is missing");
             Err(EvidenceError::refused(SOURCES, problem))
         }
@@ -37,9 +37,9 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
 /// Returns the participating agencies without a source statement, which means older software or an omitted line. Empty
 /// if no agency has one.
 #[must_use]
-pub fn silent(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
+pub fn agencies_without_statement(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
     let survivors = survivors(replay);
-    let without = without(&survivors, sources);
+    let without = missing_from(&survivors, sources);
     let all = without.len() == survivors.len();
     without.into_iter().filter(|_| !all).map(str::to_owned).collect()
 }
@@ -51,13 +51,13 @@ fn survivors(replay: &Replay) -> BTreeSet<&str> {
 }
 
 /// Returns the survivors without a statement. The statements were verified, so each names its agency.
-fn without<'a>(survivors: &BTreeSet<&'a str>, sources: &[SignedSource]) -> Vec<&'a str> {
+fn missing_from<'a>(survivors: &BTreeSet<&'a str>, sources: &[SignedSource]) -> Vec<&'a str> {
     let agency = |source: &SignedSource| {
         let statement: SourceStatement = serde_json::from_str(&source.statement).ok()?;
         Some(statement.agency)
     };
-    let said: BTreeSet<String> = sources.iter().filter_map(agency).collect();
-    survivors.iter().copied().filter(|agency| !said.contains(*agency)).collect()
+    let signers: BTreeSet<String> = sources.iter().filter_map(agency).collect();
+    survivors.iter().copied().filter(|agency| !signers.contains(*agency)).collect()
 }
 
 fn read(job: &Job, text: &str) -> Result<Vec<SignedSource>, EvidenceError> {
@@ -99,12 +99,17 @@ pub(crate) mod tests {
     }
 
     /// Returns a line with the statement of `agency`, signed with the key of `signer`.
-    fn said(job: &Job, agency: usize, signer: usize) -> String {
-        said_under(None, job, agency, signer)
+    fn statement_line(job: &Job, agency: usize, signer: usize) -> String {
+        statement_line_for_study(None, job, agency, signer)
     }
 
     /// Returns such a line with an approval for this study.
-    fn said_under(study: Option<String>, job: &Job, agency: usize, signer: usize) -> String {
+    fn statement_line_for_study(
+        study: Option<String>,
+        job: &Job,
+        agency: usize,
+        signer: usize,
+    ) -> String {
         let statement = SourceStatement {
             version: SourceStatement::VERSION,
             job: job.hash().to_string(),
@@ -128,19 +133,23 @@ pub(crate) mod tests {
         let names = job.spec().agencies.clone();
         let survivors = names.iter().take(2).map(String::as_str).collect();
         // The third is in no sum.
-        let sources = read(&job, &(said(&job, 0, 0) + &said(&job, 2, 2))).unwrap();
-        assert_eq!(without(&survivors, &sources), names[1..2]);
-        let sources = read(&job, &(said(&job, 0, 0) + &said(&job, 1, 1))).unwrap();
-        assert_eq!(without(&survivors, &sources), [""; 0]);
+        let sources =
+            read(&job, &(statement_line(&job, 0, 0) + &statement_line(&job, 2, 2))).unwrap();
+        assert_eq!(missing_from(&survivors, &sources), names[1..2]);
+        let sources =
+            read(&job, &(statement_line(&job, 0, 0) + &statement_line(&job, 1, 1))).unwrap();
+        assert_eq!(missing_from(&survivors, &sources), [""; 0]);
     }
 
     #[test]
     fn a_line_that_is_forged_or_of_another_job_is_refused_with_its_number() {
         let (job, other) = (job("00"), job("01"));
         // The job names no study.
-        let studied = said_under(Some("77".repeat(32)), &job, 1, 1);
-        for bad in [said(&job, 1, 0), said(&other, 1, 1), studied, "{}\n".to_owned()] {
-            let error = read(&job, &(said(&job, 0, 0) + &bad)).unwrap_err().to_string();
+        let studied = statement_line_for_study(Some("77".repeat(32)), &job, 1, 1);
+        for bad in
+            [statement_line(&job, 1, 0), statement_line(&other, 1, 1), studied, "{}\n".to_owned()]
+        {
+            let error = read(&job, &(statement_line(&job, 0, 0) + &bad)).unwrap_err().to_string();
             assert!(error.contains("sources.jsonl: line 2"), "{error}");
         }
     }

@@ -25,7 +25,7 @@ pub fn withdrawals(run: &RunDir, job: &Job) -> Result<Vec<SignedWithdrawal>, Evi
         one.verify_in(job).map_err(refuse)?;
         Ok(one)
     };
-    run.read_if_there(WITHDRAWALS)?.lines().enumerate().map(one).collect()
+    run.read_optional(WITHDRAWALS)?.lines().enumerate().map(one).collect()
 }
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
             };
             let line = serde_json::to_string(&gone).unwrap() + "\n";
             std::fs::write(folder.path().join(WITHDRAWALS), line).unwrap();
-            withdrawals(&RunDir::at(folder.path()), &job)
+            withdrawals(&RunDir::new(folder.path()), &job)
         };
         assert_eq!(read("north", "toy", 0).unwrap().len(), 1);
         for (agency, dataset, signer) in
@@ -59,6 +59,6 @@ mod tests {
             assert!(error.contains("withdrawals.jsonl: line 1"), "{error}");
         }
         std::fs::remove_file(folder.path().join(WITHDRAWALS)).unwrap();
-        assert!(withdrawals(&RunDir::at(folder.path()), &job).unwrap().is_empty());
+        assert!(withdrawals(&RunDir::new(folder.path()), &job).unwrap().is_empty());
     }
 }

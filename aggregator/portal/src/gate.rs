@@ -14,12 +14,12 @@ use tributary_daemon::web;
 use tributary_render::{Page, Reload};
 use tributary_transport::Member;
 
-use super::{ENTER, LEAVE, Portal, organisation};
+use super::{Portal, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH, organisation};
 use crate::pages::training;
 use crate::request::access::Rule;
-use crate::request::page_content::{PageContent, Problem};
+use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::upload::Upload;
-use crate::request::visitor::{Visitor, sign_in};
+use crate::request::visitor::{Visitor, sign_in_required};
 
 /// The site's name.
 const SITE: &str = "Tributary";
@@ -30,8 +30,8 @@ pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Nex
     let visitor = match portal.session(&headers).await {
         Ok(session) => Visitor { portal, session },
         Err(error) => {
-            let stranger = Visitor { portal, session: None };
-            return framed(&stranger, &address, Problem::from(error).into_response());
+            let anonymous = Visitor { portal, session: None };
+            return apply_layout(&anonymous, &address, ErrorPage::from(error).into_response());
         }
     };
     let response = match admit(&visitor, request).await {
@@ -41,21 +41,21 @@ pub async fn gate(State(portal): State<Arc<Portal>>, request: Request, next: Nex
         }
         Err(problem) => problem.into_response(),
     };
-    framed(&visitor, &address, response)
+    apply_layout(&visitor, &address, response)
 }
 
-async fn admit(visitor: &Visitor, request: Request) -> Result<Request, Problem> {
+async fn admit(visitor: &Visitor, request: Request) -> Result<Request, ErrorPage> {
     let path = request.extensions().get::<MatchedPath>().map(|path| path.as_str().to_owned());
-    let rule = path.as_deref().and_then(Rule::of);
-    let is_for = rule.is_some_and(|rule| visitor.admits(rule.path));
-    if !is_for && visitor.session.is_none() {
+    let rule = path.as_deref().and_then(Rule::for_path);
+    let is_allowed = rule.is_some_and(|rule| visitor.may_open(rule.path));
+    if !is_allowed && visitor.session.is_none() {
         // Do not reveal to anonymous visitors which pages exist.
-        return Err(sign_in());
+        return Err(sign_in_required());
     }
-    if !is_for {
+    if !is_allowed {
         return Err(match rule {
-            None => Problem::unknown("The available pages are listed at the top."),
-            Some(_) => Problem::new(
+            None => ErrorPage::not_found("The available pages are listed at the top."),
+            Some(_) => ErrorPage::new(
                 StatusCode::FORBIDDEN,
                 "Access denied",
                 "Your role does not allow it: ask an operator of the aggregator.",
@@ -66,49 +66,54 @@ async fn admit(visitor: &Visitor, request: Request) -> Result<Request, Problem> 
     // provider.
     let needs_no_session = matches!(
         path.as_deref(),
-        Some(ENTER | codes::BEGIN | codes::ANSWER | organisation::BACK_CHANNEL_LOGOUT)
+        Some(
+            SIGN_IN_LINK_PATH
+                | codes::BEGIN_PATH
+                | codes::POLL_PATH
+                | organisation::BACK_CHANNEL_LOGOUT
+        )
     );
     if matches!(*request.method(), Method::GET | Method::HEAD) || needs_no_session {
         return Ok(request);
     }
-    let old = |status| {
+    let invalid_form = |status| {
         let text = "The form was not sent from a page of this session, or is too long. Open its page again.";
-        Problem::new(status, "Nothing was changed", text)
+        ErrorPage::new(status, "Nothing was changed", text)
     };
     let is_upload =
         matches!(path.as_deref(), Some(training::FORM | training::FILE | training::SUBMIT));
     match &visitor.session {
         Some(session) if is_upload => Upload::attach(session, request).await,
-        Some(session) => session.check(request).await.map_err(old),
-        None => Err(old(StatusCode::FORBIDDEN)),
+        Some(session) => session.check(request).await.map_err(invalid_form),
+        None => Err(invalid_form(StatusCode::FORBIDDEN)),
     }
 }
 
 /// Wraps page content in the site layout. Files and redirects pass through unchanged.
-fn framed(visitor: &Visitor, address: &str, mut response: Response) -> Response {
-    let Some(mut sheet) = response.extensions_mut().remove::<PageContent>() else {
+fn apply_layout(visitor: &Visitor, address: &str, mut response: Response) -> Response {
+    let Some(mut content) = response.extensions_mut().remove::<PageContent>() else {
         return response;
     };
-    let tells_the_way_in = address == "/" || sheet.status == StatusCode::UNAUTHORIZED;
-    if visitor.portal.organisation.is_some() && visitor.session.is_none() && tells_the_way_in {
-        sheet.main = html! { (organisation::invitation(address, None)) (sheet.main) };
+    let offers_sign_in = address == "/" || content.status == StatusCode::UNAUTHORIZED;
+    if visitor.portal.organisation.is_some() && visitor.session.is_none() && offers_sign_in {
+        content.main = html! { (organisation::sign_in_link(address, None)) (content.main) };
     }
     let sections: Vec<_> = visitor.sections().map(|(path, part)| (part.title, path)).collect();
     let name = visitor.member().map(Member::to_string).unwrap_or_default();
     let page = Page {
-        title: &sheet.title,
+        title: &content.title,
         site: SITE,
         sections: &sections,
         section: Page::section_of(&sections, address),
         visitor: visitor.session.as_ref().map(|session| tributary_render::Visitor {
             name: &name,
-            leave: LEAVE,
+            sign_out_url: SIGN_OUT_FORM_PATH,
             token: &session.form_token,
         }),
-        reload: sheet.reload.map(|seconds| Reload { seconds, still: "?reload=no" }),
-        main: &sheet.main,
+        reload: content.reload.map(|seconds| Reload { seconds, paused_url: "?reload=no" }),
+        main: &content.main,
     };
-    let mut whole = web::page(sheet.status, page.render(), sheet.reload);
+    let mut whole = web::html_response(content.status, page.render(), content.reload);
     // Keep the handler's cookies and refresh target.
     for name in [SET_COOKIE, REFRESH] {
         for value in response.headers().get_all(&name) {

@@ -35,15 +35,15 @@ use tributary_transport::{Fingerprint, RevocationList};
 
 use organisation::Organisation;
 use pages::training;
-use request::sessions::{Guest, Sessions};
+use request::sessions::{SessionUser, Sessions};
 
 /// The route of sign-in links.
-const ENTER: &str = "/enter/{secret}";
+const SIGN_IN_LINK_PATH: &str = "/enter/{secret}";
 /// The route of the sign-out form.
-const LEAVE: &str = "/leave";
+const SIGN_OUT_FORM_PATH: &str = "/leave";
 
 /// Maximum number of concurrent downloads of signed releases. Each is held in memory until it is sent.
-const RELEASES: usize = 4;
+const MAX_RELEASE_DOWNLOADS: usize = 4;
 
 /// The state shared by all request handlers.
 pub struct Portal {
@@ -66,23 +66,23 @@ pub struct Portal {
     /// Limits concurrent downloads of signed releases.
     releases: Arc<Semaphore>,
     /// The verified logs of recently viewed jobs.
-    records: Arc<content::records::Records>,
+    job_logs: Arc<content::job_log_cache::JobLogCache>,
     /// Tells the hub that a job was submitted, or access requested.
     submitted: Arc<Notify>,
 }
 
 /// The portal's bound socket and TLS configuration.
-pub struct Listening {
+pub struct PortalListener {
     listener: TcpListener,
     tls: Option<web::Tls>,
 }
 
-impl Listening {
+impl PortalListener {
     /// Binds the portal's port.
     ///
     /// # Errors
     /// If another program has it, or the certificate cannot be used.
-    pub async fn begin(dir: &DataDir, settings: &PortalConfig) -> anyhow::Result<Self> {
+    pub async fn bind(dir: &DataDir, settings: &PortalConfig) -> anyhow::Result<Self> {
         let tls = portal_tls(dir, settings)?;
         let listener = tributary_daemon::machine::listen("portal.listen", settings.listen).await?;
         Ok(Self { listener, tls })
@@ -116,8 +116,8 @@ impl Portal {
             service: config.address(),
             config: config.clone(),
             data_dir,
-            releases: Arc::new(Semaphore::new(RELEASES)),
-            records: Arc::default(),
+            releases: Arc::new(Semaphore::new(MAX_RELEASE_DOWNLOADS)),
+            job_logs: Arc::default(),
             submitted: Arc::default(),
         }
     }
@@ -140,10 +140,13 @@ impl Portal {
     }
 
     /// Returns the request's session, unless its member has been revoked.
-    async fn session(&self, headers: &HeaderMap) -> Result<Option<Session<Guest>>, StoreError> {
+    async fn session(
+        &self,
+        headers: &HeaderMap,
+    ) -> Result<Option<Session<SessionUser>>, StoreError> {
         let session = self.sessions.find(headers).await?;
-        let live = |guest: &Guest| !self.revocations.ends_session(&guest.member, guest.since);
-        Ok(session.filter(|session| live(&session.who)))
+        let live = |guest: &SessionUser| !self.revocations.ends_session(&guest.member, guest.since);
+        Ok(session.filter(|session| live(&session.user)))
     }
 }
 
@@ -152,8 +155,14 @@ fn router(portal: Arc<Portal>) -> Router {
     organisation::routes(portal.organisation.clone())
         .route(tributary_render::STYLE_PATH, get(style))
         .route("/", get(pages::home::page))
-        .route(ENTER, get(pages::enter::ask).post(pages::enter::enter))
-        .route(LEAVE, post(pages::enter::leave).get(web::stay))
+        .route(
+            SIGN_IN_LINK_PATH,
+            get(pages::session_links::confirm_page).post(pages::session_links::redeem),
+        )
+        .route(
+            SIGN_OUT_FORM_PATH,
+            post(pages::session_links::sign_out).get(web::ignore_sign_out_get),
+        )
         .route("/catalogue", get(pages::catalogue::page))
         .route("/catalogue/{agency}/{dataset}", get(pages::dataset::page))
         .route("/catalogue/{agency}/{dataset}/{format}", get(pages::dataset::file))
@@ -192,16 +201,16 @@ fn router(portal: Arc<Portal>) -> Router {
         )
         .route(pages::operations::PATH, get(pages::operations::page))
         .route("/models/{job}", get(pages::jobs::model::page))
-        .route("/models/{job}/release.tar", get(pages::jobs::model::release).head(no_head))
-        .route("/models/{job}/{*file}", get(pages::jobs::model::file).head(no_head))
+        .route("/models/{job}/release.tar", get(pages::jobs::model::release).head(reject_head))
+        .route("/models/{job}/{*file}", get(pages::jobs::model::file).head(reject_head))
         .layer(from_fn_with_state(portal, gate::gate))
 }
 
 async fn style() -> impl IntoResponse {
-    web::style(tributary_render::SITE_STYLE)
+    web::stylesheet_response(tributary_render::SITE_STYLE)
 }
 
 /// Rejects HEAD requests for model files, because they would be recorded as exports.
-async fn no_head() -> impl IntoResponse {
+async fn reject_head() -> impl IntoResponse {
     (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")])
 }

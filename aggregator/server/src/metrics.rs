@@ -14,13 +14,13 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
-use tributary_daemon::follow::FollowMetrics;
-use tributary_daemon::metrics::{MetricSet, gauge, seconds};
-use tributary_daemon::observe::Observed;
+use tributary_daemon::metrics::{MetricSet, bytes_gauge_value, duration_histogram};
+use tributary_daemon::monitoring::MonitoringSource;
+use tributary_daemon::notifications::FollowMetrics;
 use tributary_wire::reasons::PauseReason;
 
 /// Time without a heartbeat after which the hub counts as stuck. It normally ticks several times a second.
-const SILENT: Duration = Duration::from_secs(120);
+const MAX_HUB_SILENCE: Duration = Duration::from_secs(120);
 
 /// The one label of a sample: its name and value.
 type Label<T = &'static str> = [(&'static str, T); 1];
@@ -35,7 +35,7 @@ pub struct Metrics {
     set: MetricSet,
     started: Instant,
     /// Milliseconds after `started` at which the hub was last seen working, plus one.
-    seen: AtomicU64,
+    last_heartbeat: AtomicU64,
     /// The error that currently prevents writing the state, if any.
     disk: Mutex<Option<String>>,
     /// The error that currently prevents writing to the object store, if any.
@@ -48,7 +48,7 @@ pub struct Metrics {
     job: Family<Label<String>, Gauge>,
     /// Identifier, certified rounds and total rounds of each training job, in start order.
     training: Mutex<Vec<(String, u32, u32)>>,
-    certified_of: Family<Label<String>, Gauge>,
+    certified_by_job: Family<Label<String>, Gauge>,
     paused: Family<[(&'static str, String); 2], Gauge>,
     /// Each job's current `reason` label in `paused`.
     pauses: Mutex<HashMap<String, &'static str>>,
@@ -84,52 +84,52 @@ impl Metrics {
         let mut set = MetricSet::new("tributary_aggregator");
         let new = Self {
             started: Instant::now(),
-            seen: AtomicU64::new(0),
+            last_heartbeat: AtomicU64::new(0),
             disk: Mutex::default(),
             object_store: Mutex::default(),
             training: Mutex::default(),
             pauses: Mutex::default(),
-            ready: set.made("ready", "Whether jobs and sessions are served, as /readyz reports"),
-            writable: set.made(
+            ready: set.register("ready", "Whether jobs and sessions are served, as /readyz reports"),
+            writable: set.register(
                 "state_writable",
                 "Whether the aggregator can write its state: 0 while its disk, database or object store rejects writes",
             ),
-            lost_objects: set.made("lost_objects", "Objects known to be missing or changed"),
-            sessions: set.made("sessions", "Agencies with an open session"),
-            connected: set.made(
+            lost_objects: set.register("lost_objects", "Objects known to be missing or changed"),
+            sessions: set.register("sessions", "Agencies with an open session"),
+            connected: set.register(
                 "agency_connected",
                 "Whether an agency has an open session, since this process started",
             ),
-            job: set.made("job", "Running training jobs, one sample each"),
-            certified_of: set.made("job_certified_rounds", "Certified rounds of each running training job"),
-            paused: set.made("job_paused", "Started jobs that are not running a round, with the reason"),
-            round: set.made("job_round", "Certified rounds of the oldest running training job"),
-            rounds: set.made("job_rounds", "Total rounds of the oldest running training job"),
-            certified: set.made("rounds_certified", "Rounds certified by a quorum"),
-            failed: set.made("attempts_failed", "Attempts of rounds that failed"),
-            jobs: set.made("jobs_ended", "Jobs that have ended, excluding queries"),
-            questions: set.made("questions_ended", "Queries that have ended"),
-            question_seconds: set.timed("question_duration", "Time from a query's offer to its end"),
-            round_seconds: set.timed(
+            job: set.register("job", "Running training jobs, one sample each"),
+            certified_by_job: set.register("job_certified_rounds", "Certified rounds of each running training job"),
+            paused: set.register("job_paused", "Started jobs that are not running a round, with the reason"),
+            round: set.register("job_round", "Certified rounds of the oldest running training job"),
+            rounds: set.register("job_rounds", "Total rounds of the oldest running training job"),
+            certified: set.register("rounds_certified", "Rounds certified by a quorum"),
+            failed: set.register("attempts_failed", "Attempts of rounds that failed"),
+            jobs: set.register("jobs_ended", "Jobs that have ended, excluding queries"),
+            questions: set.register("questions_ended", "Queries that have ended"),
+            question_seconds: set.register_duration("question_duration", "Time from a query's offer to its end"),
+            round_seconds: set.register_duration(
                 "round_duration",
                 "Time from the start of a round, or the end of the previous one, to its certificate",
             ),
-            phase_seconds: set.with(
+            phase_seconds: set.register_with_unit(
                 "phase_duration",
                 Unit::Seconds,
                 "Time in each phase of an attempt, and between attempts",
-                Family::new_with_constructor(seconds as fn() -> Histogram),
+                Family::new_with_constructor(duration_histogram as fn() -> Histogram),
             ),
-            received: set.bytes("received", "Protocol frames received from agencies"),
-            sent: set.bytes("sent", "Protocol frames and states handed to sessions"),
-            not_after: set.with(
+            received: set.register_bytes("received", "Protocol frames received from agencies"),
+            sent: set.register_bytes("sent", "Protocol frames and states handed to sessions"),
+            not_after: set.register_with_unit(
                 "certificate_not_after_timestamp",
                 Unit::Seconds,
                 "Unix time at which a certificate expires",
                 Family::default(),
             ),
-            resident: set.bytes("process_resident_memory", "Memory of this process in use"),
-            peak: set.bytes(
+            resident: set.register_bytes("process_resident_memory", "Memory of this process in use"),
+            peak: set.register_bytes(
                 "process_resident_memory_peak",
                 "Peak resident memory of this process",
             ),
@@ -145,9 +145,9 @@ impl Metrics {
     }
 
     /// Records a heartbeat of the hub.
-    pub fn alive(&self) {
+    pub fn record_heartbeat(&self) {
         let millis = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.seen.store(millis.saturating_add(1), Ordering::Relaxed);
+        self.last_heartbeat.store(millis.saturating_add(1), Ordering::Relaxed);
     }
 
     /// Sets or clears the error that prevents writing the state. Returns whether an outage began or ended.
@@ -195,8 +195,8 @@ impl Metrics {
         }
         let job = [("job_id", id.to_owned())];
         self.job.get_or_create(&job).set(1);
-        self.certified_of.get_or_create(&job).set(round.into());
-        self.show_first(&training);
+        self.certified_by_job.get_or_create(&job).set(round.into());
+        self.update_oldest_job_gauges(&training);
     }
 
     /// Records why a job is paused, or `None` while it runs a round.
@@ -222,26 +222,26 @@ impl Metrics {
     }
 
     /// Removes the series of a job that no longer runs in this process.
-    pub fn job_gone(&self, id: &str) {
+    pub fn remove_job(&self, id: &str) {
         self.job_paused(id, None);
         let mut training = self.training.lock().unwrap_or_else(PoisonError::into_inner);
         training.retain(|(known, ..)| known != id);
         let job = [("job_id", id.to_owned())];
         self.job.remove(&job);
-        self.certified_of.remove(&job);
-        self.show_first(&training);
+        self.certified_by_job.remove(&job);
+        self.update_oldest_job_gauges(&training);
     }
 
-    fn show_first(&self, training: &[(String, u32, u32)]) {
+    fn update_oldest_job_gauges(&self, training: &[(String, u32, u32)]) {
         let (round, rounds) = training.first().map_or((0, 0), |first| (first.1, first.2));
         self.round.set(round.into());
         self.rounds.set(rounds.into());
     }
 
     /// Records a certified round and the time since the previous one.
-    pub fn round_certified(&self, took: Duration) {
+    pub fn round_certified(&self, duration: Duration) {
         self.certified.inc();
-        self.round_seconds.observe(took.as_secs_f64());
+        self.round_seconds.observe(duration.as_secs_f64());
     }
 
     /// Counts a failed attempt.
@@ -250,19 +250,19 @@ impl Metrics {
     }
 
     /// Counts a job that has ended.
-    pub fn job_over(&self, complete: bool) {
+    pub fn job_ended(&self, complete: bool) {
         self.jobs.get_or_create(&outcome(complete)).inc();
     }
 
     /// Records the end of a query and the time since its offer.
-    pub fn question_over(&self, complete: bool, took: Duration) {
+    pub fn query_ended(&self, complete: bool, duration: Duration) {
         self.questions.get_or_create(&outcome(complete)).inc();
-        self.question_seconds.observe(took.as_secs_f64());
+        self.question_seconds.observe(duration.as_secs_f64());
     }
 
     /// Records the duration of one of the coordinator's phases.
-    pub fn phase_over(&self, phase: &'static str, took: Duration) {
-        self.phase_seconds.get_or_create(&[("phase", phase)]).observe(took.as_secs_f64());
+    pub fn phase_ended(&self, phase: &'static str, duration: Duration) {
+        self.phase_seconds.get_or_create(&[("phase", phase)]).observe(duration.as_secs_f64());
     }
 
     /// Bytes of frames from agencies.
@@ -289,24 +289,24 @@ fn replace_problem(known: &Mutex<Option<String>>, problem: Option<&str>) -> bool
     std::mem::replace(&mut *known, problem.map(str::to_owned)).is_some() != problem.is_some()
 }
 
-impl Observed for Metrics {
+impl MonitoringSource for Metrics {
     fn metrics(&self) -> String {
         self.writable.set(self.write_problem().is_none().into());
-        self.ready.set(Observed::ready(self).is_ok().into());
-        self.resident.set(gauge(tributary_process::resident_bytes()));
-        self.peak.set(gauge(tributary_process::peak_resident_bytes()));
-        self.set.text()
+        self.ready.set(MonitoringSource::ready(self).is_ok().into());
+        self.resident.set(bytes_gauge_value(tributary_process::resident_bytes()));
+        self.peak.set(bytes_gauge_value(tributary_process::peak_resident_bytes()));
+        self.set.encode_text()
     }
 
     fn ready(&self) -> Result<(), String> {
         if let Some(problem) = self.write_problem() {
             return Err(problem);
         }
-        let Some(seen) = self.seen.load(Ordering::Relaxed).checked_sub(1) else {
+        let Some(seen) = self.last_heartbeat.load(Ordering::Relaxed).checked_sub(1) else {
             return Err("the service is starting".into());
         };
         let silent = self.started.elapsed().saturating_sub(Duration::from_millis(seen));
-        if silent > SILENT {
+        if silent > MAX_HUB_SILENCE {
             return Err(format!("the hub has been silent for {} s", silent.as_secs()));
         }
         Ok(())
@@ -321,7 +321,7 @@ mod tests {
     fn what_happens_is_counted() {
         let metrics = Metrics::new();
         assert!(metrics.ready().unwrap_err().contains("starting"));
-        metrics.alive();
+        metrics.record_heartbeat();
         metrics.ready().unwrap();
         assert!(metrics.disk(Some("no room")) && !metrics.disk(Some("no room at all")));
         assert_eq!(metrics.ready().unwrap_err(), "no room at all");
@@ -341,13 +341,13 @@ mod tests {
         metrics.job_paused("a-1", Some(&PauseReason::Turn));
         metrics.job_paused("c-3", Some(&PauseReason::Turn));
         metrics.job_paused("c-3", Some(&PauseReason::Damaged));
-        metrics.job_gone("a-1");
+        metrics.remove_job("a-1");
         metrics.round_certified(Duration::from_millis(250));
-        metrics.phase_over("uploading", Duration::from_millis(40));
+        metrics.phase_ended("uploading", Duration::from_millis(40));
         metrics.received(1000);
         metrics.lost_objects(2);
-        metrics.job_over(true);
-        metrics.question_over(false, Duration::from_millis(1300));
+        metrics.job_ended(true);
+        metrics.query_ended(false, Duration::from_millis(1300));
         metrics.certificate("server", UNIX_EPOCH + Duration::from_secs(1_900_000_000));
         let text = metrics.metrics();
         for line in [
@@ -374,7 +374,7 @@ mod tests {
         }
         assert!(!text.contains("\"turn\""), "a job has one reason");
         assert!(!text.contains("a-1"), "a job that is over is gone");
-        metrics.job_gone("b-2");
+        metrics.remove_job("b-2");
         assert!(!metrics.metrics().contains("b-2"));
     }
 }

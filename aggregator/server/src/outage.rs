@@ -74,7 +74,7 @@ async fn probe(writer: &Writer) -> Option<(OutageKind, String)> {
     let store = &writer.store;
     // An SQLite database is on that disk, so every command detects the problem directly.
     if store.is_shared()
-        && let Some(problem) = blocking(|| disk::problem(store.folder()))
+        && let Some(problem) = blocking(|| disk::find_write_problem(store.folder()))
     {
         return Some((OutageKind::Disk, problem.to_string()));
     }

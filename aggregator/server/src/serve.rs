@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tokio::sync::{Notify, mpsc};
-use tributary_control_plane::api::control::{ControlService, Served};
+use tributary_control_plane::api::control::{ControlService, ServiceLocation};
 #[cfg(unix)]
 use tributary_control_plane::api::local;
-use tributary_control_plane::audit::{Act, Actor, SERVICE};
+use tributary_control_plane::audit::{Actor, AuditEvent, SERVICE};
 use tributary_control_plane::data_dir::DataDir;
-use tributary_control_plane::data_dir::running::Running;
+use tributary_control_plane::data_dir::running::ServiceLock;
 use tributary_control_plane::identity::trust::Trust;
 use tributary_control_plane::membership;
 use tributary_control_plane::notices;
 use tributary_daemon::logs;
 use tributary_daemon::process::{StopSignals, ignore_hangups};
-use tributary_portal::{Listening, Portal};
+use tributary_portal::{Portal, PortalListener};
 use tributary_transport::{ServerOptions, routes, with_control};
 
 use crate::cluster::Member;
@@ -37,25 +37,26 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_transport::install_provider();
     let config = dir.config()?;
     logs::init_with_moved_modules(config.log_json, MOVED_MODULES);
-    tributary_daemon::fips::admit(config.require_fips)?;
+    tributary_daemon::fips::check_requirement(config.require_fips)?;
     let identity = Arc::new(dir.identity()?);
     let store = dir.store().await?;
-    let objects_answer = crate::sweeper::check(&dir, &config, &store).await?;
+    let objects_answer = crate::sweeper::check_object_store(&dir, &config, &store).await?;
     crate::cluster::check_settings(&dir, &config, &store).await?;
     let listener = tributary_daemon::machine::listen("listen", config.listen).await?;
-    let _running = Running::begin(&dir, config.listen)?;
+    let _running = ServiceLock::acquire(&dir, config.listen)?;
     let metrics = Arc::new(Metrics::new());
     let observer = match config.metrics {
         Some(address) => {
-            Some(tributary_daemon::observe::bind(address).await.map_err(anyhow::Error::msg)?)
+            Some(tributary_daemon::monitoring::bind(address).await.map_err(anyhow::Error::msg)?)
         }
         None => None,
     };
     let pages = match &config.portal {
-        Some(settings) => Some((Listening::begin(&dir, settings).await?, settings)),
+        Some(settings) => Some((PortalListener::bind(&dir, settings).await?, settings)),
         None => None,
     };
-    let sign_in = tributary_control_plane::identity::sign_in::SignIn::of(&config, dir.path())?;
+    let sign_in =
+        tributary_control_plane::identity::sign_in::SignIn::from_config(&config, dir.path())?;
     // Before the revocations are loaded and jobs resume.
     let service = Actor::new(identity.clone(), SERVICE);
     let membership_check =
@@ -76,12 +77,14 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         store: store.clone(),
         identity: identity.clone(),
         portal: config.portal.as_ref().map(|portal| portal.address(&config.hosts)),
-        served: Served::Here { trust: trust.clone(), submitted: submitted.clone() },
+        location: ServiceLocation::InProcess { trust: trust.clone(), submitted: submitted.clone() },
     };
     #[cfg(unix)]
-    match local::Listening::begin(&dir) {
+    match local::ControlSocket::bind(&dir) {
         Ok(listening) => drop(tokio::spawn(listening.serve(control.clone()))),
-        Err(error) => tracing::info!(%error, "commands on this machine will open the state directly"),
+        Err(error) => {
+            tracing::info!(%error, "commands on this machine will open the state directly")
+        }
     }
     let mut member = match store.is_shared() {
         true => Some(Member::join(&dir, &config, &identity, trust.clone()).await?),
@@ -90,14 +93,17 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     crate::sweeper::start(store.clone(), objects_answer, metrics.clone()).await;
     let cluster = member.as_ref().map(|member| member.cluster.clone());
     let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
-    let federation = FederationService { hub: to_hub, next_id: Arc::default(), others };
+    let federation =
+        FederationService { hub: to_hub, next_id: Arc::default(), cluster_relay: others };
     let mut signals = StopSignals::listen()?;
     // Spawn a task, so that Ctrl-C is handled from now on.
     let stop = tokio::spawn(async move { signals.next().await });
     ignore_hangups(
         "authorities, certificates and revocations are reloaded when saved, aggregator.toml only at startup",
     )?;
-    service.note(&store, Act::ServiceStarted { version: env!("CARGO_PKG_VERSION") }).await?;
+    service
+        .log_event(&store, AuditEvent::ServiceStarted { version: env!("CARGO_PKG_VERSION") })
+        .await?;
     let notices = tokio::spawn({
         let all = (dir.clone(), config.clone(), store.clone(), identity.clone());
         let (cluster, follow) = (cluster.clone(), metrics.follow.clone());
@@ -107,7 +113,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         };
         async move {
             match cluster {
-                Some(cluster) => cluster.while_first(run).await,
+                Some(cluster) => cluster.run_while_leader(run).await,
                 None => run().await,
             }
         }
@@ -124,7 +130,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     });
     let hub =
         Hub::new(store.clone(), identity, config.timeouts.timeouts(), config.capacity.capacity())
-            .with_limits(Limits::of(config.capacity.jobs, config.capacity.memory_mib))
+            .with_limits(Limits::new(config.capacity.jobs, config.capacity.memory_mib))
             .with_cluster(cluster.clone())
             .with_metrics(metrics.clone())
             .with_submissions(submitted);
@@ -132,7 +138,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let hub = tokio::spawn(hub.run(from_sessions, async move { drop(stop.await) }, drain));
     if let Some(listener) = observer {
         tracing::info!(listen = config.metrics.map(tracing::field::display), "metrics and health");
-        tokio::spawn(tributary_daemon::observe::serve(listener, metrics));
+        tokio::spawn(tributary_daemon::monitoring::serve(listener, metrics));
     }
     let options =
         ServerOptions { shutdown_grace: Duration::from_secs(1), ..ServerOptions::default() };
@@ -141,7 +147,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
         // Otherwise sessions last as long as the hub, which exits after draining.
         let cut_off = async {
             match &cluster {
-                Some(cluster) => cluster.cut_off().await,
+                Some(cluster) => cluster.wait_for_lease_loss().await,
                 None => std::future::pending().await,
             }
         };
@@ -167,7 +173,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     notices.abort();
     pages.iter().for_each(|pages| pages.abort());
     let noted = match &outcome {
-        Ok(()) => service.note(&store, Act::ServiceStopped).await,
+        Ok(()) => service.log_event(&store, AuditEvent::ServiceStopped).await,
         Err(_) => Ok(()),
     };
     store.close().await;

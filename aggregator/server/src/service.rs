@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::{Stream, StreamExt, wrappers::ReceiverStream};
 use tonic::{Code, Request, Status};
-use tributary_transport::{Federation, NodeFrames, Relay, Relayed, remote_of, require_agency};
+use tributary_transport::{
+    Federation, NodeFrames, Relay, RelayedSession, remote_address, require_agency,
+};
 use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode, Welcome};
 use tributary_wire::v1::ServerFrame;
 use tributary_wire::{PROTOCOL_VERSION, Text};
@@ -20,11 +22,11 @@ use crate::hub::{FromSession, Message, frame_queue};
 type Frames = Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>;
 
 /// Maximum time for a new session to send its hello frame.
-const HELLO: Duration = Duration::from_secs(10);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum unhandled frames per node. It is small because each may be a vector chunk. Beyond it, flow control slows
 /// only this node.
-const WAITING_FRAMES: usize = 4;
+const MAX_PENDING_FRAMES: usize = 4;
 
 /// Carries frames between sessions and the hub.
 #[derive(Clone)]
@@ -32,7 +34,7 @@ pub struct FederationService {
     pub(crate) hub: mpsc::Sender<Message>,
     pub(crate) next_id: Arc<AtomicU64>,
     /// The cluster and the relay to its other processes, if configured.
-    pub(crate) others: Option<(Arc<Cluster>, Relay)>,
+    pub(crate) cluster_relay: Option<(Arc<Cluster>, Relay)>,
 }
 
 #[tonic::async_trait]
@@ -41,43 +43,51 @@ impl Federation for FederationService {
 
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
         // A session is relayed at most once. The hub closes it if it does not belong to this process.
-        let (session, others) = match request.extensions().get::<Relayed>() {
+        let (session, others) = match request.extensions().get::<RelayedSession>() {
             Some(relayed) => (relayed.clone(), None),
             None => {
-                let address = remote_of(&request).map_or("?".to_owned(), |from| from.to_string());
-                (Relayed { agency: require_agency(&request)?, address }, self.others.as_ref())
+                let address =
+                    remote_address(&request).map_or("?".to_owned(), |from| from.to_string());
+                (
+                    RelayedSession { agency: require_agency(&request)?, address },
+                    self.cluster_relay.as_ref(),
+                )
             }
         };
         if let Some((cluster, relay)) = others
-            && let Some(home) = cluster.home_of(session.agency.as_str())
+            && let Some(home) = cluster.assigned_process(session.agency.as_str())
         {
-            return pass_on((cluster.clone(), relay), home, &session, request.into_inner()).await;
+            return relay_session((cluster.clone(), relay), home, &session, request.into_inner())
+                .await;
         }
         let (agency, address) = (session.agency.to_string(), session.address);
         let mut incoming = request.into_inner();
-        let hello = tokio::time::timeout(HELLO, incoming.message())
+        let hello = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
             .await
             .map_err(|_| Status::deadline_exceeded("no hello in time"))??;
         let hello = hello.ok_or_else(|| Status::invalid_argument("no hello"))?;
         let hello = match FromNode::try_from(hello) {
             Ok(FromNode::Hello(hello)) => hello,
             Ok(_) => {
-                return Ok(refused(SessionRefusalCode::BadHello, "the first frame must be a hello"));
+                return Ok(refusal_stream(
+                    SessionRefusalCode::BadHello,
+                    "the first frame must be a hello",
+                ));
             }
             Err(error) => {
-                return Ok(refused(SessionRefusalCode::BadHello, &error.to_string()));
+                return Ok(refusal_stream(SessionRefusalCode::BadHello, &error.to_string()));
             }
         };
         if let Err(text) = check_version(hello.protocol_version) {
             tracing::warn!(%agency, "{text}");
-            return Ok(refused(SessionRefusalCode::Version, &text));
+            return Ok(refusal_stream(SessionRefusalCode::Version, &text));
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (frames, outgoing) = frame_queue();
         let (keep, closed) = oneshot::channel();
-        let (whose, to_node) = (agency.clone(), frames.clone());
+        let (agency_name, to_node) = (agency.clone(), frames.clone());
         let opened =
-            FromSession::Opened { id, agency: whose, address, hello, frames: to_node, keep };
+            FromSession::Opened { id, agency: agency_name, address, hello, frames: to_node, keep };
         frames
             .try_send(welcome())
             .map_err(|_| Status::internal("the session's queue is closed"))?;
@@ -90,10 +100,10 @@ impl Federation for FederationService {
 }
 
 /// Relays a session to the process that owns the agency's jobs, until that process or the node disconnects.
-async fn pass_on(
+async fn relay_session(
     (cluster, relay): (Arc<Cluster>, &Relay),
     home: String,
-    session: &Relayed,
+    session: &RelayedSession,
     mut incoming: NodeFrames,
 ) -> Result<Frames, Status> {
     let ((up, upwards), (down, downwards)) = (mpsc::channel(1), mpsc::channel(1));
@@ -110,9 +120,12 @@ async fn pass_on(
     let (relay, session) = (relay.clone(), session.clone());
     tokio::spawn(async move {
         let receiving = async {
-            let mut frames = relay.pass_on(&home, &session, ReceiverStream::new(upwards)).await?;
+            let mut frames =
+                relay.forward_session(&home, &session, ReceiverStream::new(upwards)).await?;
             while let Some(frame) = frames.message().await? {
-                down.send(Ok(frame)).await.map_err(|_| Status::cancelled("the node has disconnected"))?;
+                down.send(Ok(frame))
+                    .await
+                    .map_err(|_| Status::cancelled("the node has disconnected"))?;
             }
             Ok(())
         };
@@ -120,7 +133,7 @@ async fn pass_on(
             ended = receiving => ended,
             () = sending => Ok(()),
             () = down.closed() => Ok(()),
-            () = cluster.gone(&home) => Err(Status::unavailable("")),
+            () = cluster.wait_for_departure(&home) => Err(Status::unavailable("")),
         };
         if ended.is_err() {
             let status =
@@ -140,10 +153,10 @@ async fn forward(
     hub: mpsc::Sender<Message>,
     mut closed: oneshot::Receiver<()>,
 ) {
-    let room = Arc::new(Semaphore::new(WAITING_FRAMES));
+    let permits = Arc::new(Semaphore::new(MAX_PENDING_FRAMES));
     loop {
-        let next = async { (room.clone().acquire_owned().await, incoming.message().await) };
-        let (place, message) = tokio::select! {
+        let next = async { (permits.clone().acquire_owned().await, incoming.message().await) };
+        let (permit, message) = tokio::select! {
             // The hub has let the session go: the stream ends when this task drops its sender.
             _ = &mut closed => return,
             next = next => next,
@@ -174,7 +187,7 @@ async fn forward(
             }
         };
         let event = FromSession::Frame { id, agency: agency.clone(), frame };
-        if hub.send((event, place.ok())).await.is_err() {
+        if hub.send((event, permit.ok())).await.is_err() {
             return;
         }
     }
@@ -201,7 +214,7 @@ fn welcome() -> ToNode {
 }
 
 /// A session that consists of a refusal.
-fn refused(code: SessionRefusalCode, text: &str) -> Frames {
+fn refusal_stream(code: SessionRefusalCode, text: &str) -> Frames {
     let frame = ToNode::Refused(Refused { code, text: Text::clipped(text) });
     Box::pin(tokio_stream::once(Ok(ServerFrame::from(frame))))
 }

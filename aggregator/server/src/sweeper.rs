@@ -12,10 +12,10 @@ use tributary_store::Store;
 use crate::metrics::Metrics;
 
 /// Interval between sweeps of all objects.
-const PAUSE: Duration = Duration::from_secs(3 * 3600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 
 /// Interval between checks of lost objects.
-const RECHECK: Duration = Duration::from_secs(10);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long the start waits for the marker of a new object store. The first write tries again.
 const BIND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +25,11 @@ const BIND_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// On a mismatch or unusable settings, such as missing credentials. An unreachable store is not an error: its users
 /// wait for it.
-pub async fn check(dir: &DataDir, config: &Config, store: &Store) -> anyhow::Result<bool> {
+pub async fn check_object_store(
+    dir: &DataDir,
+    config: &Config,
+    store: &Store,
+) -> anyhow::Result<bool> {
     config.store.object_store(dir.path())?;
     let warning = store.check_objects().await?;
     if let Some(warning) = &warning {
@@ -37,7 +41,7 @@ pub async fn check(dir: &DataDir, config: &Config, store: &Store) -> anyhow::Res
 /// Ties the object store to the state, if there is one, and starts the background task. This comes after every check that
 /// can refuse the process, because it changes the state.
 pub async fn start(store: Store, has_answered: bool, metrics: Arc<Metrics>) {
-    if store.objects_place().is_none() {
+    if store.objects_location().is_none() {
         return;
     }
     if has_answered {
@@ -59,13 +63,13 @@ pub async fn start(store: Store, has_answered: bool, metrics: Arc<Metrics>) {
                     "objects are lost: run `aggregator store check`"
                 );
             }
-            let next_sweep = Instant::now() + PAUSE;
+            let next_sweep = Instant::now() + SWEEP_INTERVAL;
             while Instant::now() < next_sweep {
                 // Commands and other processes record losses too, so the count comes from the database.
                 if let Ok(lost) = store.lost_objects().await {
                     metrics.lost_objects(lost.len());
                 }
-                sleep(RECHECK).await;
+                sleep(RECHECK_INTERVAL).await;
                 if let Err(error) = store.recheck_lost_objects().await {
                     tracing::debug!(%error, "lost objects were not checked again");
                 }

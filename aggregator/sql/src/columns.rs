@@ -4,14 +4,14 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::query::{Column, TimeField, TimePart, TimeUnit};
-use tributary_value::calendar::{Moment, time_of_day};
+use tributary_value::calendar::{Moment, parse_time_of_day};
 
-use crate::question::Name;
+use crate::ast::Name;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Days, Kind, Schema};
 
 /// A column's name in the compiled query, and its type.
-pub(crate) type Known<'a> = (String, Cow<'a, Kind>);
+pub(crate) type ResolvedColumn<'a> = (String, Cow<'a, Kind>);
 
 /// The columns used so far by the query being compiled.
 pub(crate) struct Columns<'a> {
@@ -23,43 +23,47 @@ pub(crate) struct Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    pub(crate) fn of(schema: &'a Schema) -> Self {
+    pub(crate) fn new(schema: &'a Schema) -> Self {
         Self { schema, read: BTreeMap::new(), texts: BTreeSet::new(), numbers: BTreeSet::new() }
     }
 
     /// Resolves a column or its date part, and adds it to the columns read.
-    pub(crate) fn find(&mut self, name: &Name) -> Result<Known<'a>, Refusal> {
-        let (own, kind) = self.schema.find(name)?;
-        let lacks_times = |days: &Days| TimePart::Unit(days.unit).is_of_days();
+    pub(crate) fn resolve(&mut self, name: &Name) -> Result<ResolvedColumn<'a>, Refusal> {
+        let (column_name, kind) = self.schema.find(name)?;
+        let lacks_times = |days: &Days| TimePart::Unit(days.unit).is_date_part();
         let days = match kind {
             Kind::Days(days) | Kind::Text { days: Some(days), .. } => Some(days),
             _ => None,
         };
-        if name.part.is_some_and(|part| !part.is_of_days()) && days.is_some_and(lacks_times) {
-            return refuse(name.at, format!("{own} has dates only, without a time of day"));
+        if name.part.is_some_and(|part| !part.is_date_part()) && days.is_some_and(lacks_times) {
+            return refuse(name.at, format!("{column_name} has dates only, without a time of day"));
         }
         match (kind, name.part) {
-            (Kind::Days(days), part) => {
-                Ok(self.time(own, days, part.unwrap_or(TimePart::Unit(days.unit))))
+            (Kind::Days(days), part) => Ok(self.resolve_time_part(
+                column_name,
+                days,
+                part.unwrap_or(TimePart::Unit(days.unit)),
+            )),
+            (Kind::Text { days: Some(days), .. }, Some(part)) => {
+                Ok(self.resolve_time_part(column_name, days, part))
             }
-            (Kind::Text { days: Some(days), .. }, Some(part)) => Ok(self.time(own, days, part)),
             // Fields such as the hour can also be extracted from times of day.
             (Kind::Text { values: Some(values), .. }, Some(part))
-                if !part.is_of_days()
+                if !part.is_date_part()
                     && matches!(part, TimePart::Field(_))
-                    && values.iter().any(|value| time_of_day(value).is_some()) =>
+                    && values.iter().any(|value| parse_time_of_day(value).is_some()) =>
             {
                 let at = |seconds| Moment { days: 0, seconds: Some(seconds) };
                 let (first, last) = (at(0), at(86_399));
                 let days = Days { first, last, unit: TimeUnit::Second, values: None };
-                Ok(self.time(own, &days, part))
+                Ok(self.resolve_time_part(column_name, &days, part))
             }
             (_, Some(_)) => refuse(
                 name.at,
-                format!("{own} is not known to hold dates, which this expression needs"),
+                format!("{column_name} is not known to hold dates, which this expression needs"),
             ),
             (kind, None) => {
-                self.read.entry(own.to_owned()).or_insert_with(|| match kind {
+                self.read.entry(column_name.to_owned()).or_insert_with(|| match kind {
                     Kind::Number { min, max, .. } => Column::Number { min: *min, max: *max },
                     Kind::Truth => {
                         Column::Text { values: ["false", "true"].map(str::to_owned).into() }
@@ -70,32 +74,35 @@ impl<'a> Columns<'a> {
                     // Handled by the first arm.
                     Kind::Days(_) => Column::Text { values: Vec::new() },
                 });
-                Ok((own.to_owned(), Cow::Borrowed(kind)))
+                Ok((column_name.to_owned(), Cow::Borrowed(kind)))
             }
         }
     }
 
     /// Marks a column as used as text.
-    pub(crate) fn take_texts(&mut self, name: &Name, own: &str) -> Result<(), Refusal> {
-        self.texts.insert(own.to_owned());
-        self.check_taken(name, own)
+    pub(crate) fn use_as_text(&mut self, name: &Name, column_name: &str) -> Result<(), Refusal> {
+        self.texts.insert(column_name.to_owned());
+        self.check_single_use(name, column_name)
     }
 
     /// Marks a text column as numeric. Non-numeric cells count as missing.
-    pub(crate) fn take_numbers(
+    pub(crate) fn use_as_numbers(
         &mut self,
         name: &Name,
-        own: &str,
+        column_name: &str,
         (min, max): (f64, f64),
     ) -> Result<(), Refusal> {
-        self.numbers.insert(own.to_owned());
-        self.read.insert(own.to_owned(), Column::Number { min, max: above(min, max) });
-        self.check_taken(name, own)
+        self.numbers.insert(column_name.to_owned());
+        self.read.insert(
+            column_name.to_owned(),
+            Column::Number { min, max: distinct_upper_bound(min, max) },
+        );
+        self.check_single_use(name, column_name)
     }
 
     /// Rejects a column that one query uses as both text and numbers.
-    fn check_taken(&self, name: &Name, own: &str) -> Result<(), Refusal> {
-        if self.texts.contains(own) && self.numbers.contains(own) {
+    fn check_single_use(&self, name: &Name, column_name: &str) -> Result<(), Refusal> {
+        if self.texts.contains(column_name) && self.numbers.contains(column_name) {
             let problem = "is used as both numbers and text in one query: run two queries";
             return refuse(name.at, format!("{} {problem}", name.text));
         }
@@ -103,8 +110,8 @@ impl<'a> Columns<'a> {
     }
 
     /// Adds a value to a text column's list of distinct values.
-    pub(crate) fn list(&mut self, own: &str, value: &str) {
-        if let Some(Column::Text { values }) = self.read.get_mut(own)
+    pub(crate) fn add_value(&mut self, column_name: &str, value: &str) {
+        if let Some(Column::Text { values }) = self.read.get_mut(column_name)
             && !values.iter().any(|known| known == value)
         {
             values.push(value.to_owned());
@@ -112,14 +119,22 @@ impl<'a> Columns<'a> {
     }
 
     /// Adds a date column, or a part of it, to the columns read.
-    pub(crate) fn time(&mut self, own: &str, days: &Days, part: TimePart) -> Known<'a> {
+    pub(crate) fn resolve_time_part(
+        &mut self,
+        column_name: &str,
+        days: &Days,
+        part: TimePart,
+    ) -> ResolvedColumn<'a> {
         let (min, max) = part.bounds(days.first, days.last);
         let (min, max) = (min as f64, max as f64);
-        let column = own.to_owned();
-        let read = Column::Time { column, part, min, max: above(min, max) };
+        let column = column_name.to_owned();
+        let read = Column::Time { column, part, min, max: distinct_upper_bound(min, max) };
         // A date part gets a derived name, with primes appended if that name is taken.
-        let mut name =
-            if part == TimePart::Unit(days.unit) { own.to_owned() } else { called(part, own) };
+        let mut name = if part == TimePart::Unit(days.unit) {
+            column_name.to_owned()
+        } else {
+            derived_name(part, column_name)
+        };
         while self.read.get(&name).is_some_and(|known| *known != read) {
             name.push('\'');
         }
@@ -128,7 +143,7 @@ impl<'a> Columns<'a> {
             TimePart::Unit(unit) => {
                 let values = days.values.as_ref().map(|values| {
                     let mut values = values.clone();
-                    values.dedup_by_key(|value| part.of(*value));
+                    values.dedup_by_key(|value| part.extract(*value));
                     values
                 });
                 Kind::Days(Days { unit, values, ..days.clone() })
@@ -143,11 +158,11 @@ impl<'a> Columns<'a> {
 }
 
 /// An upper bound that differs from the lower one.
-fn above(min: f64, max: f64) -> f64 {
+fn distinct_upper_bound(min: f64, max: f64) -> f64 {
     if max > min { max } else { min + 1.0 }
 }
 
-fn called(part: TimePart, column: &str) -> String {
+fn derived_name(part: TimePart, column: &str) -> String {
     match part {
         TimePart::Unit(unit) => {
             let unit = match unit {

@@ -4,20 +4,20 @@
 use tributary_job::query::{Comparison, Filter, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::Moment;
-use tributary_value::matching::{ValueIndex, exact_number, truth};
-use tributary_value::number::EXACT;
+use tributary_value::matching::{ValueIndex, exact_number, parse_bool};
+use tributary_value::number::MAX_EXACT_INTEGER;
 
+use crate::ast::{Constant, Name};
 use crate::columns::Columns;
-use crate::question::{Constant, Name};
 use crate::range::range;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Days, Kind};
 
 /// Maximum values listed in a message.
-const NAMED: usize = 8;
+const MAX_LISTED_VALUES: usize = 8;
 
 /// A compiled comparison with an optional remark.
-pub(crate) struct Compared {
+pub(crate) struct CompiledComparison {
     pub(crate) filter: Filter,
     /// The negated filter, if some rows are incomparable and match neither.
     pub(crate) opposite: Option<Filter>,
@@ -32,14 +32,14 @@ pub(crate) enum Remark {
     Note(String),
 }
 
-impl From<Filter> for Compared {
+impl From<Filter> for CompiledComparison {
     fn from(filter: Filter) -> Self {
         Self { filter, opposite: None, remark: None }
     }
 }
 
-impl Compared {
-    pub(crate) fn unless(self, is_known: bool, problem: impl FnOnce() -> String) -> Self {
+impl CompiledComparison {
+    pub(crate) fn warn_unless(self, is_known: bool, problem: impl FnOnce() -> String) -> Self {
         let remark = if is_known { self.remark } else { Some(Remark::Unknown(problem())) };
         Self { remark, ..self }
     }
@@ -51,60 +51,64 @@ pub(crate) fn compare(
     name: &Name,
     is: Comparison,
     constant: &Constant,
-) -> Result<Compared, Refusal> {
-    let (column, kind) = columns.find(name)?;
-    let own = &name.text;
-    let wrong =
-        |wanted: &str| refuse(name.at, format!("{own} holds {wanted}: compare it with one"));
+) -> Result<CompiledComparison, Refusal> {
+    let (column, kind) = columns.resolve(name)?;
+    let column_name = &name.text;
+    let wrong = |wanted: &str| {
+        refuse(name.at, format!("{column_name} holds {wanted}: compare it with one"))
+    };
     match (kind.as_ref(), constant) {
         (Kind::Number { .. }, Constant::Truth(_)) => wrong("numbers"),
         (Kind::Number { min, max, values }, constant) => {
             let Some(to) = number(constant) else { return wrong("numbers") };
-            if to.abs() >= EXACT {
+            if to.abs() >= MAX_EXACT_INTEGER {
                 let problem = format!(
-                    "numbers from {EXACT} on cannot be told apart; describe {own} as text if it is an identifier"
+                    "numbers from {MAX_EXACT_INTEGER} on cannot be told apart; describe {column_name} as text if it \
+                     is an identifier"
                 );
                 return refuse(name.at, problem);
             }
             let lists = |values: &Vec<f64>| values.contains(&(to + 0.0));
             let listed = is != Comparison::Equal || values.as_ref().is_none_or(lists);
-            let compared = Compared::from(Filter::Compare { column, is, to });
-            Ok(compared.unless(listed && can_hold(is, to, *min, *max), || {
+            let compared = CompiledComparison::from(Filter::Compare { column, is, to });
+            Ok(compared.warn_unless(listed && can_hold(is, to, *min, *max), || {
                 let never = if listed { "" } else { ", and never has this value" };
-                format!("{} lies between {min} and {max}{never}", called(name))
+                format!("{} lies between {min} and {max}{never}", display_name(name))
             }))
         }
         (Kind::Truth, constant) => {
             let truth = match constant {
                 Constant::Truth(is_true) => Some(*is_true),
-                Constant::Text(text) | Constant::Number(_, text) => truth(text.trim().as_bytes()),
+                Constant::Text(text) | Constant::Number(_, text) => {
+                    parse_bool(text.trim().as_bytes())
+                }
             };
             match truth.filter(|_| is == Comparison::Equal) {
                 Some(truth) => Ok(Filter::In { column, values: vec![truth.to_string()] }.into()),
                 None => wrong("true and false"),
             }
         }
-        (Kind::Days(days), Constant::Text(text)) => day(name, column, days, is, text),
+        (Kind::Days(days), Constant::Text(text)) => compare_date(name, column, days, is, text),
         (Kind::Days(_), _) => refuse(
             name.at,
             format!(
-                "{own} holds dates: compare it with a date, as in '2013-01-31', or use EXTRACT(YEAR FROM {own})"
+                "{column_name} holds dates: compare it with a date, as in '2013-01-31', or use EXTRACT(YEAR FROM {column_name})"
             ),
         ),
         (Kind::Text { .. }, Constant::Truth(_)) => wrong("texts"),
         (Kind::Text { .. }, Constant::Text(text) | Constant::Number(_, text))
             if is == Comparison::Equal =>
         {
-            equal(columns, name, column, kind.as_ref(), text)
+            compare_text_equal(columns, name, column, kind.as_ref(), text)
         }
         (Kind::Text { .. }, constant) => range(columns, name, column, kind.as_ref(), is, constant),
     }
 }
 
 /// Names a column or date part in a message.
-fn called(name: &Name) -> String {
+fn display_name(name: &Name) -> String {
     match name.part {
-        Some(part) => format!("the {} of {}", part.in_words(), name.text),
+        Some(part) => format!("the {} of {}", part.description(), name.text),
         None => name.text.clone(),
     }
 }
@@ -127,35 +131,36 @@ fn can_hold(is: Comparison, to: f64, min: f64, max: f64) -> bool {
 }
 
 /// Compiles a comparison on a date column, which may be truncated to weeks, months or another unit.
-pub(crate) fn day(
+pub(crate) fn compare_date(
     name: &Name,
     column: String,
     days: &Days,
     is: Comparison,
     text: &str,
-) -> Result<Compared, Refusal> {
-    let own = &name.text;
-    let Some((moment, offset)) = Moment::parse_dated(text) else {
+) -> Result<CompiledComparison, Refusal> {
+    let column_name = &name.text;
+    let Some((moment, offset)) = Moment::parse_date_with_offset(text) else {
         let problem = format!(
-            "{own} holds dates, and {text:?} is not an unambiguous date: write '2013-01-31'"
+            "{column_name} holds dates, and {text:?} is not an unambiguous date: write '2013-01-31'"
         );
         return refuse(name.at, problem);
     };
     if offset.is_some() {
         let problem = format!(
-            "{own} is in each agency's local time zone, which may differ from that of '{text}': write the time \
-             without an offset, as in '{moment}'"
+            "{column_name} is in each agency's local time zone, which may differ from that of '{text}': write the \
+             time without an offset, as in '{moment}'"
         );
         return refuse(name.at, problem);
     }
     let part = TimePart::Unit(days.unit);
-    if part == TimePart::Unit(TimeUnit::Day) && !part.begins(moment) {
-        let problem =
-            format!("{own} has no times, so compare it with a date only: '{text}' includes a time");
+    if part == TimePart::Unit(TimeUnit::Day) && !part.is_unit_start(moment) {
+        let problem = format!(
+            "{column_name} has no times, so compare it with a date only: '{text}' includes a time"
+        );
         return refuse(name.at, problem);
     }
     // A timestamp inside a unit is later than the unit's start.
-    let (at, begins) = (part.of(moment), part.begins(moment));
+    let (at, begins) = (part.extract(moment), part.is_unit_start(moment));
     let is_equal = is == Comparison::Equal;
     let counted = match is {
         Comparison::Less if !begins => Comparison::LessOrEqual,
@@ -167,38 +172,38 @@ pub(crate) fn day(
         // No truncated value can equal this timestamp, so build a filter that never matches.
         let beside = |is| Filter::Compare { column: column.clone(), is, to: at as f64 };
         let never = Filter::All(vec![beside(Comparison::Less), beside(Comparison::Greater)]);
-        let begins = part.name(at as f64).unwrap_or_default();
-        return Ok(Compared::from(never).unless(false, || {
-            format!("{} is never '{text}', which lies within '{begins}'", called(name))
+        let begins = part.format_value(at as f64).unwrap_or_default();
+        return Ok(CompiledComparison::from(never).warn_unless(false, || {
+            format!("{} is never '{text}', which lies within '{begins}'", display_name(name))
         }));
     }
     let is_known = can_hold(is, at as f64, min as f64, max as f64);
     let filter = Filter::Compare { column, is: counted, to: at as f64 };
-    let is_short = moment.seconds.is_none() && !part.is_of_days();
+    let is_short = moment.seconds.is_none() && !part.is_date_part();
     let ends_early =
         matches!(is, Comparison::LessOrEqual | Comparison::Equal | Comparison::Greater);
     let remark = (is_short && ends_early).then(|| {
         Remark::Note(format!(
-            "{own} has times, and '{text}' is the first moment of that day; for whole days compare {own}::DATE"
+            "{column_name} has times, and '{text}' is the first moment of that day; for whole days compare {column_name}::DATE"
         ))
     });
-    let named = |at: i64| part.name(at as f64).unwrap_or_default();
-    Ok(Compared { filter, opposite: None, remark }.unless(is_known, || {
-        format!("{} lies between {} and {}", called(name), named(min), named(max))
+    let named = |at: i64| part.format_value(at as f64).unwrap_or_default();
+    Ok(CompiledComparison { filter, opposite: None, remark }.warn_unless(is_known, || {
+        format!("{} lies between {} and {}", display_name(name), named(min), named(max))
     }))
 }
 
 /// Compiles an equality test on a text column, accepting any spelling of the code.
-fn equal(
+fn compare_text_equal(
     columns: &mut Columns<'_>,
     name: &Name,
     column: String,
     kind: &Kind,
     text: &str,
-) -> Result<Compared, Refusal> {
-    columns.take_texts(name, &column)?;
+) -> Result<CompiledComparison, Refusal> {
+    columns.use_as_text(name, &column)?;
     let Kind::Text { values: Some(values), .. } = kind else {
-        columns.list(&column, text);
+        columns.add_value(&column, text);
         return Ok(Filter::In { column, values: vec![text.to_owned()] }.into());
     };
     let index = || ValueIndex::new((0..).zip(values.iter().map(String::as_str)));
@@ -207,19 +212,25 @@ fn equal(
     if let Some(value) = known {
         return Ok(Filter::In { column, values: vec![value.clone()] }.into());
     }
-    columns.list(&column, text);
+    columns.add_value(&column, text);
     let filter = Filter::In { column, values: vec![text.to_owned()] };
-    Ok(Compared::from(filter).unless(false, || {
+    Ok(CompiledComparison::from(filter).warn_unless(false, || {
         if values.is_empty() {
             return format!("{} has no value anywhere", name.text);
         }
         let words = values.iter().map(String::as_str).filter(|_| exact_number(text).is_none());
-        let meant = nearest(text, words);
-        let meant = meant.map(|meant| format!(": did you mean '{meant}'?")).unwrap_or_default();
-        let shown: Vec<&str> = values.iter().take(NAMED).map(String::as_str).collect();
-        let more = values.len().saturating_sub(NAMED);
+        let suggestion = nearest(text, words);
+        let suggestion = suggestion
+            .map(|suggestion| format!(": did you mean '{suggestion}'?"))
+            .unwrap_or_default();
+        let shown: Vec<&str> = values.iter().take(MAX_LISTED_VALUES).map(String::as_str).collect();
+        let more = values.len().saturating_sub(MAX_LISTED_VALUES);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        format!("{} is never '{text}'{meant} Its values are {}{more}", name.text, shown.join(", "))
-            .replace("' Its", "'. Its")
+        format!(
+            "{} is never '{text}'{suggestion} Its values are {}{more}",
+            name.text,
+            shown.join(", ")
+        )
+        .replace("' Its", "'. Its")
     }))
 }

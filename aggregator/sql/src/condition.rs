@@ -3,15 +3,17 @@
 use sqlparser::ast::{BinaryOperator, Expr, InTarget, UnaryOperator, Value as Literal};
 use tributary_job::query::Comparison;
 
-use crate::question::{Condition, Constant, Having};
+use crate::ast::{Condition, Constant, Having};
 use crate::refusal::{Refusal, refuse};
-use crate::value::{Scope, column, place, unsupported, value, written_number};
+use crate::value::{
+    Scope, parse_column, start_location, unsupported_message, value, written_number,
+};
 
 const NO_FUNCTION: &str =
     "functions cannot be used here: conditions on groups go into HAVING, as COUNT(*) > 100 does";
 
 /// Flattens a chain of `AND` or `OR` of any length into its operands.
-fn chain<'a>(expr: &'a Expr, by: &BinaryOperator) -> Vec<&'a Expr> {
+fn flatten_chain<'a>(expr: &'a Expr, by: &BinaryOperator) -> Vec<&'a Expr> {
     let (mut open, mut parts) = (vec![expr], Vec::new());
     while let Some(expr) = open.pop() {
         match expr {
@@ -40,11 +42,11 @@ fn comparison(op: &BinaryOperator) -> Option<(Comparison, bool)> {
 /// Parses a row condition.
 pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal> {
     let not = |condition: Condition| Condition::Not(Box::new(condition));
-    let turned = |condition, negated: bool| if negated { not(condition) } else { condition };
+    let negate_if = |condition, negated: bool| if negated { not(condition) } else { condition };
     let all = |op: &BinaryOperator| -> Result<Vec<Condition>, Refusal> {
-        chain(expr, op).into_iter().map(|part| condition(part, scope)).collect()
+        flatten_chain(expr, op).into_iter().map(|part| condition(part, scope)).collect()
     };
-    let named = |expr: &Expr| column(expr, scope).ok_or_else(|| alone(expr));
+    let named = |expr: &Expr| parse_column(expr, scope).ok_or_else(|| invalid_operand(expr));
     let missing = |expr: &Expr| Ok::<_, Refusal>(Condition::Missing(named(expr)?));
     // `IS TRUE` and related tests never yield NULL.
     let certain = |expr: &Expr, truth: bool| {
@@ -58,7 +60,7 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
         if matches!(value, Expr::Value(value) if value.value == Literal::Null) {
             return Ok(Condition::Missing(name));
         }
-        let is = Condition::Compare(name.clone(), Comparison::Equal, constant(value)?);
+        let is = Condition::Compare(name.clone(), Comparison::Equal, parse_constant(value)?);
         Ok::<_, Refusal>(Condition::All(vec![is, not(Condition::Missing(name))]))
     };
     match expr {
@@ -72,11 +74,12 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
             let Some((is, negated)) = comparison(op) else {
                 let problem =
                     format!("{op} is not supported here: use =, <>, <, <=, >, >=, IN or BETWEEN");
-                return refuse(place(expr), problem);
+                return refuse(start_location(expr), problem);
             };
-            let (name, is, constant) = match (column(left, scope), column(right, scope)) {
-                (Some(name), None) => (name, is, constant(right)?),
-                (None, Some(name)) => (name, is.turned(), constant(left)?),
+            let (name, is, constant) = match (parse_column(left, scope), parse_column(right, scope))
+            {
+                (Some(name), None) => (name, is, parse_constant(right)?),
+                (None, Some(name)) => (name, is.swapped(), parse_constant(left)?),
                 (Some(_), Some(other)) => {
                     let problem = format!(
                         "columns are compared with constants; did you mean '{}', in single quotation marks?",
@@ -84,27 +87,29 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
                     );
                     return refuse(other.at, problem);
                 }
-                (None, None) => return Err(alone(left)),
+                (None, None) => return Err(invalid_operand(left)),
             };
-            Ok(turned(Condition::Compare(name, is, constant), negated))
+            Ok(negate_if(Condition::Compare(name, is, constant), negated))
         }
         Expr::Between { expr, negated, low, high } => {
             let name = named(expr)?;
-            let (low, high) = (constant(low)?, constant(high)?);
+            let (low, high) = (parse_constant(low)?, parse_constant(high)?);
             let low = Condition::Compare(name.clone(), Comparison::GreaterOrEqual, low);
             let high = Condition::Compare(name, Comparison::LessOrEqual, high);
-            Ok(turned(Condition::All(vec![low, high]), *negated))
+            Ok(negate_if(Condition::All(vec![low, high]), *negated))
         }
         Expr::In { expr, target: InTarget::List(values), negated, .. } => {
             let name = named(expr)?;
             let equal = |value: &Expr| {
-                let constant = constant(value)?;
+                let constant = parse_constant(value)?;
                 Ok::<_, Refusal>(Condition::Compare(name.clone(), Comparison::Equal, constant))
             };
             let values = values.iter().map(equal).collect::<Result<_, Refusal>>()?;
-            Ok(turned(Condition::Any(values), *negated))
+            Ok(negate_if(Condition::Any(values), *negated))
         }
-        Expr::In { .. } => refuse(place(expr), "IN needs a list of values, as in x IN ('a', 'b')"),
+        Expr::In { .. } => {
+            refuse(start_location(expr), "IN needs a list of values, as in x IN ('a', 'b')")
+        }
         Expr::IsNull(inner) => missing(inner),
         Expr::IsNotNull(inner) => Ok(not(missing(inner)?)),
         Expr::IsTrue(inner) => certain(inner, true),
@@ -114,51 +119,51 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
         Expr::Value(literal) => match literal.value {
             Literal::Boolean(true) => Ok(Condition::All(Vec::new())),
             Literal::Boolean(false) => Ok(Condition::Any(Vec::new())),
-            _ => Err(alone(expr)),
+            _ => Err(invalid_operand(expr)),
         },
         Expr::Identifier(_) | Expr::CompoundIdentifier(_) => Ok(Condition::Holds(named(expr)?)),
-        Expr::Function(_) => refuse(place(expr), NO_FUNCTION),
-        other => refuse(place(other), unsupported(other)),
+        Expr::Function(_) => refuse(start_location(expr), NO_FUNCTION),
+        other => refuse(start_location(other), unsupported_message(other)),
     }
 }
 
 /// Returns the error for an operand that is not a plain column or constant.
-fn alone(expr: &Expr) -> Refusal {
+fn invalid_operand(expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Value(_) => {
             "conditions compare a column by itself with a constant, as in x > 5".to_owned()
         }
         Expr::Function(_) => NO_FUNCTION.to_owned(),
-        other => unsupported(other),
+        other => unsupported_message(other),
     };
-    let at = place(expr);
+    let at = start_location(expr);
     Refusal { line: at.line, column: at.column, problem }
 }
 
-fn constant(expr: &Expr) -> Result<Constant, Refusal> {
+fn parse_constant(expr: &Expr) -> Result<Constant, Refusal> {
     if let Some((number, text)) = written_number(expr) {
         return Ok(Constant::Number(number, text));
     }
     let literal = match expr {
-        Expr::Nested(inner) => return constant(inner),
+        Expr::Nested(inner) => return parse_constant(inner),
         // Programs write '2013-02-10'::DATE.
-        Expr::Cast { expr: inner, .. } => match constant(inner) {
+        Expr::Cast { expr: inner, .. } => match parse_constant(inner) {
             Ok(text @ Constant::Text(_)) => return Ok(text),
-            _ => return Err(alone(expr)),
+            _ => return Err(invalid_operand(expr)),
         },
         Expr::Value(value) => &value.value,
         // The type of the compared column determines how the string is read.
         Expr::TypedString(typed) => &typed.value.value,
-        _ => return Err(alone(expr)),
+        _ => return Err(invalid_operand(expr)),
     };
     match literal {
         Literal::SingleQuotedString(text) => Ok(Constant::Text(text.clone())),
         Literal::Boolean(truth) => Ok(Constant::Truth(*truth)),
         Literal::Null => {
-            refuse(place(expr), "nothing is equal to NULL: use IS NULL or IS NOT NULL")
+            refuse(start_location(expr), "nothing is equal to NULL: use IS NULL or IS NOT NULL")
         }
         _ => refuse(
-            place(expr),
+            start_location(expr),
             "a number, a text in single quotation marks, TRUE or FALSE is needed",
         ),
     }
@@ -167,9 +172,9 @@ fn constant(expr: &Expr) -> Result<Constant, Refusal> {
 /// Parses a `HAVING` condition.
 pub(crate) fn having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
     let not = |having: Having| Having::Not(Box::new(having));
-    let turned = |having, negated: bool| if negated { not(having) } else { having };
+    let negate_if = |having, negated: bool| if negated { not(having) } else { having };
     let all = |op: &BinaryOperator| -> Result<Vec<Having>, Refusal> {
-        chain(expr, op).into_iter().map(|part| having(part, scope)).collect()
+        flatten_chain(expr, op).into_iter().map(|part| having(part, scope)).collect()
     };
     match expr {
         Expr::Nested(inner) => having(inner, scope),
@@ -179,12 +184,12 @@ pub(crate) fn having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
         Expr::BinaryOp { left, op, right } => {
             let Some((is, negated)) = comparison(op) else {
                 return refuse(
-                    place(expr),
+                    start_location(expr),
                     format!("{op} is not a comparison: use =, <>, <, <=, > or >="),
                 );
             };
             let (left, right) = (value(left, scope)?, value(right, scope)?);
-            Ok(turned(Having::Compare(Box::new(left), is, Box::new(right)), negated))
+            Ok(negate_if(Having::Compare(Box::new(left), is, Box::new(right)), negated))
         }
         Expr::Between { expr, negated, low, high } => {
             let compared = |is: Comparison, end: &Expr| {
@@ -193,13 +198,13 @@ pub(crate) fn having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
             };
             let low = compared(Comparison::GreaterOrEqual, low)?;
             let high = compared(Comparison::LessOrEqual, high)?;
-            Ok(turned(Having::All(vec![low, high]), *negated))
+            Ok(negate_if(Having::All(vec![low, high]), *negated))
         }
         Expr::IsNull(inner) => Ok(Having::Missing(value(inner, scope)?)),
         Expr::IsNotNull(inner) => Ok(not(Having::Missing(value(inner, scope)?))),
         other => {
             let problem = "HAVING compares numbers of the answer, as in COUNT(*) > 100; conditions on rows go into WHERE";
-            refuse(place(other), problem)
+            refuse(start_location(other), problem)
         }
     }
 }

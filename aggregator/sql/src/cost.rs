@@ -10,7 +10,7 @@ use tributary_job::Plan;
 pub const DELTA: f64 = 1e-6;
 
 /// Epsilon of the reference budget.
-const BUDGET: f64 = 4.0;
+const REFERENCE_EPSILON: f64 = 4.0;
 
 /// The privacy cost of one query.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -26,9 +26,9 @@ impl Cost {
     ///
     /// # Errors
     /// From the accountant.
-    pub fn of(release: &Release) -> Result<Self, DpError> {
-        let epsilon = JobPrivacy::of("query", release.clone(), 1, DELTA).epsilon()?;
-        let share = match AccountTerms::new(BUDGET, DELTA) {
+    pub fn from_release(release: &Release) -> Result<Self, DpError> {
+        let epsilon = JobPrivacy::new("query", release.clone(), 1, DELTA).epsilon()?;
+        let share = match AccountTerms::new(REFERENCE_EPSILON, DELTA) {
             Some(terms) => terms.share_of(release)?,
             None => f64::INFINITY,
         };
@@ -41,7 +41,7 @@ impl Cost {
     /// From the accountant.
     pub fn from_plan(plan: &Plan) -> Result<Option<Self>, DpError> {
         let Some(release) = plan.main().release() else { return Ok(None) };
-        let one = Self::of(release)?;
+        let one = Self::from_release(release)?;
         let Some(privacy) = plan.privacy.as_ref().filter(|_| plan.is_analysis) else {
             return Ok(Some(one));
         };
@@ -57,7 +57,7 @@ impl fmt::Display for Cost {
         let Self { epsilon, share } = self;
         let percent = 100.0 * share;
         let digits = if percent < 10.0 { 2 } else { 0 };
-        write!(f, "{percent:.digits$} % of a budget of epsilon {BUDGET} ")?;
+        write!(f, "{percent:.digits$} % of a budget of epsilon {REFERENCE_EPSILON} ")?;
         write!(f, "(epsilon {epsilon:.2} at delta {DELTA:e}, asked once)")
     }
 }
@@ -90,7 +90,7 @@ mod tests {
                 fallback_survivors: None,
                 room: None,
             };
-            Cost::of(&Release::derive(&parameters).unwrap()).unwrap()
+            Cost::from_release(&Release::derive(&parameters).unwrap()).unwrap()
         };
         let usual = cost(20.0);
         assert!((usual.share - 0.0036).abs() < 1e-5, "{usual:?}");

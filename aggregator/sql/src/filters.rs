@@ -7,25 +7,25 @@ use std::collections::BTreeMap;
 
 use tributary_job::query::{Comparison, Filter};
 
-use crate::ask::Builder;
-use crate::compare::{Compared, Remark, compare};
-use crate::question::{Condition, Constant, Name};
+use crate::ast::{Condition, Constant, Name};
+use crate::compare::{CompiledComparison, Remark, compare};
+use crate::compile::Builder;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 
 /// A condition, and its opposite where some rows meet neither of them.
-struct Both {
+struct FilterPair {
     is: Filter,
     is_not: Option<Filter>,
 }
 
-impl Both {
+impl FilterPair {
     fn opposite(&self) -> Filter {
         self.is_not.clone().unwrap_or_else(|| Filter::Not(Box::new(self.is.clone())))
     }
 }
 
-impl From<Filter> for Both {
+impl From<Filter> for FilterPair {
     fn from(is: Filter) -> Self {
         Self { is, is_not: None }
     }
@@ -34,22 +34,22 @@ impl From<Filter> for Both {
 impl Builder<'_> {
     /// Compiles a row condition.
     pub(crate) fn filter(&mut self, condition: &Condition) -> Result<Filter, Refusal> {
-        self.both(condition).map(|both| both.is)
+        self.filter_pair(condition).map(|both| both.is)
     }
 
-    fn both(&mut self, condition: &Condition) -> Result<Both, Refusal> {
+    fn filter_pair(&mut self, condition: &Condition) -> Result<FilterPair, Refusal> {
         Ok(match condition {
-            Condition::All(parts) => self.joined(parts, Filter::All, any)?,
-            Condition::Any(parts) => self.joined(parts, any, Filter::All)?,
+            Condition::All(parts) => self.combine(parts, Filter::All, any)?,
+            Condition::Any(parts) => self.combine(parts, any, Filter::All)?,
             Condition::Not(part) => {
-                let part = self.both(part)?;
-                Both { is: part.opposite(), is_not: part.is_not.map(|_| part.is) }
+                let part = self.filter_pair(part)?;
+                FilterPair { is: part.opposite(), is_not: part.is_not.map(|_| part.is) }
             }
             Condition::Missing(name) => {
-                Filter::Missing { column: self.columns.find(name)?.0 }.into()
+                Filter::Missing { column: self.columns.resolve(name)?.0 }.into()
             }
             Condition::Holds(name) => {
-                let (column, kind) = self.columns.find(name)?;
+                let (column, kind) = self.columns.resolve(name)?;
                 if *kind != Kind::Truth {
                     let problem =
                         format!("{column} is not a boolean: compare it, as in {column} > 5");
@@ -62,16 +62,18 @@ impl Builder<'_> {
     }
 
     /// Combines conditions with `by`, and their negations with `opposites_by`.
-    fn joined(
+    fn combine(
         &mut self,
         parts: &[Condition],
         by: fn(Vec<Filter>) -> Filter,
         opposites_by: fn(Vec<Filter>) -> Filter,
-    ) -> Result<Both, Refusal> {
-        let parts = parts.iter().map(|part| self.both(part)).collect::<Result<Vec<_>, _>>()?;
+    ) -> Result<FilterPair, Refusal> {
+        let parts =
+            parts.iter().map(|part| self.filter_pair(part)).collect::<Result<Vec<_>, _>>()?;
         let has_rest = parts.iter().any(|part| part.is_not.is_some());
-        let is_not = has_rest.then(|| opposites_by(parts.iter().map(Both::opposite).collect()));
-        Ok(Both { is: by(parts.into_iter().map(|part| part.is).collect()), is_not })
+        let is_not =
+            has_rest.then(|| opposites_by(parts.iter().map(FilterPair::opposite).collect()));
+        Ok(FilterPair { is: by(parts.into_iter().map(|part| part.is).collect()), is_not })
     }
 
     /// Compiles a comparison. A constant that no row can match is an error, or a remark if the query costs no budget.
@@ -80,20 +82,20 @@ impl Builder<'_> {
         name: &Name,
         is: Comparison,
         constant: &Constant,
-    ) -> Result<Both, Refusal> {
-        let Compared { filter: is, opposite: is_not, remark } =
+    ) -> Result<FilterPair, Refusal> {
+        let CompiledComparison { filter: is, opposite: is_not, remark } =
             compare(&mut self.columns, name, is, constant)?;
         let remark = match remark {
-            Some(Remark::Unknown(problem)) if !self.options.takes_unknown => {
+            Some(Remark::Unknown(problem)) if !self.options.allows_unknown_values => {
                 return refuse(name.at, problem);
             }
             Some(Remark::Unknown(text) | Remark::Note(text)) => text,
-            None => return Ok(Both { is, is_not }),
+            None => return Ok(FilterPair { is, is_not }),
         };
         if !self.remarks.contains(&remark) {
             self.remarks.push(remark);
         }
-        Ok(Both { is, is_not })
+        Ok(FilterPair { is, is_not })
     }
 }
 

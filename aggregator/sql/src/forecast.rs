@@ -7,10 +7,10 @@ use tributary_job::query::{Accuracy, QuerySpec};
 use crate::Cost;
 
 /// Group sizes, in rows, for which interval widths are predicted.
-const EXAMPLES: [f64; 3] = [1e3, 1e4, 1e5];
+const EXAMPLE_GROUP_SIZES: [f64; 3] = [1e3, 1e4, 1e5];
 
 /// Half-width of a 95 % normal interval, in standard deviations.
-const WITHIN: f64 = 1.96;
+const Z_95: f64 = 1.96;
 
 /// A query's predicted privacy cost and accuracy.
 #[derive(Debug, Clone)]
@@ -32,19 +32,23 @@ impl Forecast {
     ///
     /// # Errors
     /// From the accountant.
-    pub fn of(spec: &QuerySpec, release: &Release, agencies: usize) -> Result<Self, DpError> {
-        let (accuracy, spec) =
-            (Accuracy::of(release, agencies), spec.clone().weighed(Version::NEWEST));
-        let widths = EXAMPLES.map(|rows| spec.expected(rows, accuracy).unwrap_or_default());
-        let of = |column: usize| widths.each_ref().map(|all| all.get(column).copied().flatten());
+    pub fn new(spec: &QuerySpec, release: &Release, agencies: usize) -> Result<Self, DpError> {
+        let (accuracy, spec) = (
+            Accuracy::from_release(release, agencies),
+            spec.clone().with_person_weights(Version::NEWEST),
+        );
+        let widths = EXAMPLE_GROUP_SIZES
+            .map(|rows| spec.expected_margins(rows, accuracy).unwrap_or_default());
+        let column_widths =
+            |column: usize| widths.each_ref().map(|all| all.get(column).copied().flatten());
         let names = spec.answer.columns.iter().enumerate();
-        let widths = names.map(|(at, output)| (output.name.clone(), of(at)));
+        let widths = names.map(|(at, output)| (output.name.clone(), column_widths(at)));
         Ok(Self {
-            words: spec.in_words(),
-            cost: Cost::of(release)?,
-            rows: EXAMPLES,
+            words: spec.describe_query(),
+            cost: Cost::from_release(release)?,
+            rows: EXAMPLE_GROUP_SIZES,
             widths: widths.filter(|(_, widths)| widths.iter().any(Option::is_some)).collect(),
-            count: WITHIN * accuracy.deviation(),
+            count: Z_95 * accuracy.deviation(),
         })
     }
 }

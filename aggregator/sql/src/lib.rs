@@ -1,22 +1,22 @@
 //! Compiles SQL queries and formats their answers.
 //!
 //! One `SELECT` over one table becomes a [`QuerySpec`](tributary_job::query::QuerySpec) in two steps:
-//! [`Question::parse`] needs only the text, and [`Question::ask`] needs the table's public schema. SQL that cannot run
-//! on federated data is rejected with its location and an alternative.
+//! [`ParsedQuery::parse`] needs only the text, and [`ParsedQuery::compile`] needs the table's public schema. SQL that
+//! cannot run on federated data is rejected with its location and an alternative.
 //!
 //! Agencies receive the compiled query and never SQL, so no node links the parser. This crate has no access to records
 //! or agencies. Every input yields either a query or a [`Refusal`].
 //!
 //! [`Forecast`] predicts a query's cost, and [`show`] formats its answer, for real and simulated agencies alike.
 
-mod ask;
+mod ast;
 mod columns;
 mod compare;
+mod compile;
 mod condition;
 mod cost;
 mod filters;
 mod forecast;
-mod question;
 mod range;
 mod refusal;
 pub mod report;
@@ -27,10 +27,10 @@ mod text;
 mod time;
 mod value;
 
-pub use ask::Options;
+pub use ast::ParsedQuery;
+pub use compile::Options;
 pub use cost::{Cost, DELTA};
 pub use forecast::Forecast;
-pub use question::Question;
 pub use refusal::Refusal;
 pub use schema::{Days, Kind, Schema};
 

@@ -3,18 +3,18 @@
 //! A value that cannot be compared is neither inside nor outside the range, like NULL.
 
 use tributary_job::query::{Comparison, Filter, TimePart};
-use tributary_value::calendar::time_of_day;
-use tributary_value::matching::{self, exact_number, fold, is_coded};
-use tributary_value::number::EXACT;
+use tributary_value::calendar::parse_time_of_day;
+use tributary_value::matching::{self, exact_number, fold, is_numeric_code};
+use tributary_value::number::MAX_EXACT_INTEGER;
 
+use crate::ast::{Constant, Name};
 use crate::columns::Columns;
-use crate::compare::{Compared, Remark, day, number};
-use crate::question::{Constant, Name};
+use crate::compare::{CompiledComparison, Remark, compare_date, number};
 use crate::refusal::{Refusal, refuse};
 use crate::schema::Kind;
 
 /// Maximum values listed in a note.
-const NAMED: usize = 3;
+const MAX_LISTED_VALUES: usize = 3;
 
 /// The name of the comparison type, for messages.
 type Order = &'static str;
@@ -27,54 +27,56 @@ pub(crate) fn range(
     kind: &Kind,
     is: Comparison,
     constant: &Constant,
-) -> Result<Compared, Refusal> {
+) -> Result<CompiledComparison, Refusal> {
     let Kind::Text { values, numbers, days } = kind else {
         return refuse(name.at, format!("{} does not hold text", name.text));
     };
-    let own = &name.text;
+    let column_name = &name.text;
     let text = match constant {
         Constant::Text(text) | Constant::Number(_, text) => text,
-        Constant::Truth(_) => return refuse(name.at, format!("{own} holds text")),
+        Constant::Truth(_) => return refuse(name.at, format!("{column_name} holds text")),
     };
     if let (Some(days), Constant::Text(text)) = (days, constant) {
         let part = TimePart::Unit(days.unit);
-        let (column, _) = columns.time(own, days, part);
-        return day(name, column, days, is, text);
+        let (column, _) = columns.resolve_time_part(column_name, days, part);
+        return compare_date(name, column, days, is, text);
     }
     // `'9'` is a number in a column of numbers, and a code in a column of codes.
-    let are_codes = values.iter().flatten().any(|value| is_coded(value));
-    let is_number = matches!(constant, Constant::Number(..)) || (!are_codes && !is_coded(text));
+    let are_codes = values.iter().flatten().any(|value| is_numeric_code(value));
+    let is_number =
+        matches!(constant, Constant::Number(..)) || (!are_codes && !is_numeric_code(text));
     let as_number = number(constant).filter(|_| is_number);
     let Some(values) = values else {
         return match (as_number, numbers) {
             (Some(to), Some(bounds)) => {
-                columns.take_numbers(name, &column, *bounds)?;
+                columns.use_as_numbers(name, &column, *bounds)?;
                 Ok(Filter::Compare { column, is, to }.into())
             }
             _ => refuse(
                 name.at,
                 format!(
-                    "{own} has too many values for a range: name some, as in {own} IN ('a', 'b')"
+                    "{column_name} has too many values for a range: name some, as in {column_name} IN ('a', 'b')"
                 ),
             ),
         };
     };
-    let is_typed = matches!(constant, Constant::Number(..));
-    let Some((order, within)) = ordered(values, is, (text, as_number, is_typed)) else {
+    let is_numeric_literal = matches!(constant, Constant::Number(..));
+    let Some((order, within)) = classify_values(values, is, (text, as_number, is_numeric_literal))
+    else {
         let problem = match constant {
             Constant::Number(..) => {
                 format!(
-                    "{own} holds text, but {text} is a number: write '{text}' to compare alphabetically"
+                    "{column_name} holds text, but {text} is a number: write '{text}' to compare alphabetically"
                 )
             }
             _ => format!(
-                "'{text}' is a date, but no value of {own} is written like one: '{}' is not",
+                "'{text}' is a date, but no value of {column_name} is written like one: '{}' is not",
                 values.first().map_or("", String::as_str)
             ),
         };
         return refuse(name.at, problem);
     };
-    columns.take_texts(name, &column)?;
+    columns.use_as_text(name, &column)?;
     let chosen = |wanted: bool| {
         let chosen = values.iter().zip(&within).filter(move |(_, is)| **is == Some(wanted));
         Filter::In {
@@ -89,25 +91,25 @@ pub(crate) fn range(
         .map(|(value, _)| value.as_str())
         .collect();
     let remark = (!others.is_empty()).then(|| {
-        let named = others.iter().take(NAMED).map(|value| format!("'{value}'"));
-        let more = if others.len() > NAMED { " and others" } else { "" };
+        let named = others.iter().take(MAX_LISTED_VALUES).map(|value| format!("'{value}'"));
+        let more = if others.len() > MAX_LISTED_VALUES { " and others" } else { "" };
         let named = named.collect::<Vec<_>>().join(", ");
         Remark::Note(format!(
-            "values of {own} that are not {order} match no range: {named}{more}"
+            "values of {column_name} that are not {order} match no range: {named}{more}"
         ))
     });
     let (filter, opposite) = (chosen(true), Some(chosen(false)).filter(|_| !others.is_empty()));
     let is_known = within.contains(&Some(true));
-    let compared = Compared { filter, opposite, remark };
-    Ok(compared.unless(is_known, || format!("no value of {own} is in this range")))
+    let compared = CompiledComparison { filter, opposite, remark };
+    Ok(compared.warn_unless(is_known, || format!("no value of {column_name} is in this range")))
 }
 
 /// Returns the comparison type and whether each value is in the range, with `None` for incomparable values. The
 /// constant is given as its text, its numeric value, and whether it was a numeric literal.
-fn ordered(
+fn classify_values(
     values: &[String],
     is: Comparison,
-    (text, as_number, is_typed): (&str, Option<f64>, bool),
+    (text, as_number, is_numeric_literal): (&str, Option<f64>, bool),
 ) -> Option<(Order, Vec<Option<bool>>)> {
     let by = |of: &dyn Fn(&str) -> Option<std::cmp::Ordering>| {
         let holds = |value: &String| of(value).map(|order| is.holds(f64::from(order as i8), 0.0));
@@ -116,7 +118,7 @@ fn ordered(
     };
     // Compare as integers where `f64` would lose precision.
     let whole = |value: &str| value.parse().ok().or_else(|| Some(exact_number(value)? as i128));
-    if let Some(to) = as_number.filter(|to| to.abs() >= EXACT).and_then(|_| whole(text))
+    if let Some(to) = as_number.filter(|to| to.abs() >= MAX_EXACT_INTEGER).and_then(|_| whole(text))
         && let Some(within) = by(&|value| Some(whole(value)?.cmp(&to)))
     {
         return Some(("numbers", within));
@@ -126,21 +128,21 @@ fn ordered(
     {
         return Some(("numbers", within));
     }
-    if let Some(to) = matching::day(text)
-        && let Some(within) = by(&|value| Some(matching::day(value)?.cmp(&to)))
+    if let Some(to) = matching::parse_moment(text)
+        && let Some(within) = by(&|value| Some(matching::parse_moment(value)?.cmp(&to)))
     {
         return Some(("days", within));
     }
-    if let Some(to) = time_of_day(text)
-        && let Some(within) = by(&|value| Some(time_of_day(value)?.cmp(&to)))
+    if let Some(to) = parse_time_of_day(text)
+        && let Some(within) = by(&|value| Some(parse_time_of_day(value)?.cmp(&to)))
     {
         return Some(("times", within));
     }
     // `2013-02` and `2013-W06` sort lexicographically; `10. 2.` does not.
     let has_year = |value: &String| value.bytes().take(4).filter(u8::is_ascii_digit).count() == 4;
-    let by_letters = matching::day(text).is_none() || values.iter().all(has_year);
+    let by_letters = matching::parse_moment(text).is_none() || values.iter().all(has_year);
     let (text, by_fold) =
         (fold(text), |value: &str, text: &str| Some(fold(value).as_str().cmp(text)));
     let letters = || ("texts", by(&|value| by_fold(value, &text)).unwrap_or_default());
-    (!is_typed && by_letters).then(letters)
+    (!is_numeric_literal && by_letters).then(letters)
 }

@@ -4,7 +4,7 @@ use tributary_job::query::{TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::Moment;
 
-use crate::question::{Name, same};
+use crate::ast::{Name, same_name};
 use crate::refusal::{Refusal, refuse};
 
 /// The columns that a query may use.
@@ -53,15 +53,15 @@ pub struct Days {
 
 impl Days {
     /// Returns all possible values as unit numbers, or `None` if there are more than `max_values`.
-    pub(crate) fn numbers(&self, most: usize) -> Option<Vec<f64>> {
+    pub(crate) fn numbers(&self, max_values: usize) -> Option<Vec<f64>> {
         let part = TimePart::Unit(self.unit);
         let (first, last) = part.bounds(self.first, self.last);
         let number = |number: i64| number as f64;
-        let listed = self.values.as_ref().filter(|values| values.len() <= most);
+        let listed = self.values.as_ref().filter(|values| values.len() <= max_values);
         if let Some(values) = listed {
-            return Some(values.iter().map(|value| number(part.of(*value))).collect());
+            return Some(values.iter().map(|value| number(part.extract(*value))).collect());
         }
-        let few = usize::try_from(last.checked_sub(first)?).is_ok_and(|more| more < most);
+        let few = usize::try_from(last.checked_sub(first)?).is_ok_and(|more| more < max_values);
         few.then(|| (first..=last).map(number).collect())
     }
 }
@@ -87,7 +87,7 @@ impl Schema {
     /// Finds a column by its exact name, or else by a unique case-insensitive match.
     pub(crate) fn find(&self, name: &Name) -> Result<(&str, &Kind), Refusal> {
         let exact = self.0.iter().find(|(known, _)| *known == name.text);
-        let mut alike = self.0.iter().filter(|(known, _)| same(known, &name.text));
+        let mut alike = self.0.iter().filter(|(known, _)| same_name(known, &name.text));
         match (exact, alike.next(), alike.next()) {
             (Some((name, kind)), ..) | (None, Some((name, kind)), None) => {
                 Ok((name.as_str(), kind))
@@ -98,9 +98,12 @@ impl Schema {
                 refuse(name.at, problem)
             }
             (None, None, _) => {
-                let meant = nearest(&name.text, self.0.iter().map(|(known, _)| known.as_str()));
-                let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
-                refuse(name.at, format!("there is no column {}{meant}", name.text))
+                let suggestion =
+                    nearest(&name.text, self.0.iter().map(|(known, _)| known.as_str()));
+                let suggestion = suggestion
+                    .map(|suggestion| format!("; did you mean {suggestion}?"))
+                    .unwrap_or_default();
+                refuse(name.at, format!("there is no column {}{suggestion}", name.text))
             }
         }
     }

@@ -8,11 +8,11 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{MAX_DEPTH, MAX_OUTPUTS};
 
+use crate::ast::{Order, Output, ParsedQuery, Part, Value, same_name};
 use crate::condition::{condition, having};
-use crate::question::{Order, Output, Part, Question, Value, same};
 use crate::refusal::{Refusal, refuse};
-use crate::text::{Text, guarded};
-use crate::value::{Scope, number, part, place, value};
+use crate::text::{Text, run_on_parser_thread};
+use crate::value::{Scope, parse_group_key, parse_number, start_location, value};
 
 /// Only agencies can combine tables.
 const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agencies. Each agency can join before it \
@@ -20,17 +20,17 @@ const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agen
 
 const ONLY_SELECT: &str = "only SELECT is supported: nothing is ever written to an agency's table";
 
-impl Question {
+impl ParsedQuery {
     /// Parses a query.
     ///
     /// # Errors
     /// If the SQL is invalid or unsupported. The error has the location and a remedy.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
-        guarded(|| {
-            let text = Text::of(text)?;
+        run_on_parser_thread(|| {
+            let text = Text::tokenize(text)?;
             let statements = text.statements()?;
             match statements.as_slice() {
-                [Statement::Query(query)] => of_query(query, &text),
+                [Statement::Query(query)] => parse_query(query, &text),
                 [] => refuse(Location::empty(), "there is no query: write SELECT ... FROM ..."),
                 [_] => refuse(Location::new(1, 1), ONLY_SELECT),
                 [_, second, ..] => refuse(
@@ -42,9 +42,12 @@ impl Question {
     }
 }
 
-fn of_query(query: &Query, text: &Text<'_>) -> Result<Question, Refusal> {
+fn parse_query(query: &Query, text: &Text<'_>) -> Result<ParsedQuery, Refusal> {
     if query.with.is_some() {
-        return refuse(text.place(Keyword::WITH), "WITH: run the queries one after the other");
+        return refuse(
+            text.keyword_location(Keyword::WITH),
+            "WITH: run the queries one after the other",
+        );
     }
     let unusual = query.fetch.is_some()
         || !query.locks.is_empty()
@@ -71,18 +74,18 @@ fn of_query(query: &Query, text: &Text<'_>) -> Result<Question, Refusal> {
             );
         }
     };
-    let (table, tables) = table(select)?;
+    let (table, tables) = parse_table(select)?;
     let plain = Scope { tables: tables.clone(), outputs: Vec::new() };
-    let outputs = outputs(select, &plain, &text.outputs())?;
+    let outputs = parse_outputs(select, &plain, &text.outputs())?;
     check_clauses(select, text)?;
     let named = outputs.iter().enumerate().map(|(at, output)| (output.name.clone(), at));
-    let of_answer = Scope { tables, outputs: named.collect() };
+    let output_scope = Scope { tables, outputs: named.collect() };
     let filter = select.selection.as_ref().map(|filter| condition(filter, &plain)).transpose()?;
-    let having = select.having.as_ref().map(|filter| having(filter, &of_answer)).transpose()?;
-    let (limit, offset) = limit(query)?;
-    let question = Question {
-        groups: groups(select, &outputs, &of_answer)?,
-        order: order(query, &outputs, &of_answer)?,
+    let having = select.having.as_ref().map(|filter| having(filter, &output_scope)).transpose()?;
+    let (limit, offset) = parse_limit(query)?;
+    let question = ParsedQuery {
+        groups: parse_group_by(select, &outputs, &output_scope)?,
+        order: parse_order_by(query, &outputs, &output_scope)?,
         table,
         outputs,
         filter,
@@ -95,15 +98,12 @@ fn of_query(query: &Query, text: &Text<'_>) -> Result<Question, Refusal> {
 }
 
 /// Returns the table's name and all names that may qualify its columns.
-fn table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
+fn parse_table(select: &Select) -> Result<(String, Vec<String>), Refusal> {
     let [from] = select.from.as_slice() else {
         let second = select.from.get(1).map(|from| from.span().start);
         return match second {
             Some(at) => refuse(at, NO_JOIN),
-            None => refuse(
-                Location::empty(),
-                "FROM is missing: name the table to query",
-            ),
+            None => refuse(Location::empty(), "FROM is missing: name the table to query"),
         };
     };
     if let Some(join) = from.joins.first() {
@@ -140,7 +140,7 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
         Some(_) => {
             let problem =
                 "SELECT DISTINCT: use GROUP BY, which shows each value that enough rows have";
-            return refuse(text.place(Keyword::DISTINCT), problem);
+            return refuse(text.keyword_location(Keyword::DISTINCT), problem);
         }
     }
     let unusual = select.top.is_some()
@@ -165,7 +165,11 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
     }
 }
 
-fn outputs(select: &Select, scope: &Scope, written: &[String]) -> Result<Vec<Output>, Refusal> {
+fn parse_outputs(
+    select: &Select,
+    scope: &Scope,
+    written: &[String],
+) -> Result<Vec<Output>, Refusal> {
     if select.projection.len() > MAX_OUTPUTS {
         return refuse(
             Location::empty(),
@@ -183,7 +187,7 @@ fn outputs(select: &Select, scope: &Scope, written: &[String]) -> Result<Vec<Out
                 return refuse(other.span().start, problem);
             }
         };
-        let at = place(expr);
+        let at = start_location(expr);
         let own = match expr {
             Expr::Identifier(name) => Some(name),
             _ => None,
@@ -209,7 +213,11 @@ fn outputs(select: &Select, scope: &Scope, written: &[String]) -> Result<Vec<Out
     Ok(outputs)
 }
 
-fn groups(select: &Select, outputs: &[Output], scope: &Scope) -> Result<Vec<Part>, Refusal> {
+fn parse_group_by(
+    select: &Select,
+    outputs: &[Output],
+    scope: &Scope,
+) -> Result<Vec<Part>, Refusal> {
     let parts = |output: &Output| match &output.value {
         Value::Part(part) => Some(part.clone()),
         _ => None,
@@ -226,27 +234,31 @@ fn groups(select: &Select, outputs: &[Output], scope: &Scope) -> Result<Vec<Part
     }
     let Some(exprs) = exprs else { return Ok(outputs.iter().filter_map(parts).collect()) };
     let group = |expr: &Expr| {
-        let at = place(expr);
-        if let Some(number) = number(expr) {
-            return match output(number, outputs).and_then(parts) {
+        let at = start_location(expr);
+        if let Some(number) = parse_number(expr) {
+            return match output_by_ordinal(number, outputs).and_then(parts) {
                 Some(part) => Ok(part),
                 None => refuse(
                     at,
-                    format!("GROUP BY {number}: no column of the answer at this position can be grouped by"),
+                    format!(
+                        "GROUP BY {number}: no column of the answer at this position can be grouped by"
+                    ),
                 ),
             };
         }
-        let of_table = part(expr, scope);
+        let of_table = parse_group_key(expr, scope);
         // A name may be a table column or an output alias. As in DuckDB, the table column wins, as far as the text
         // shows: a name that is used as a column elsewhere is one.
         let named = match expr {
-            Expr::Identifier(name) => outputs.iter().find(|output| same(&output.name, &name.value)),
+            Expr::Identifier(name) => {
+                outputs.iter().find(|output| same_name(&output.name, &name.value))
+            }
             _ => None,
         };
         match (named.and_then(parts), of_table) {
             (Some(named), Some(own))
                 if (named.width.is_some() || named.column.part.is_some())
-                    && same(&named.column.text, &own.column.text) =>
+                    && same_name(&named.column.text, &own.column.text) =>
             {
                 let problem = format!(
                     "{} is both a column and an alias: group by its number",
@@ -263,12 +275,12 @@ fn groups(select: &Select, outputs: &[Output], scope: &Scope) -> Result<Vec<Part
 }
 
 /// The column of the answer with this number, 1-based.
-fn output(number: f64, outputs: &[Output]) -> Option<&Output> {
+fn output_by_ordinal(number: f64, outputs: &[Output]) -> Option<&Output> {
     let place = (number.fract() == 0.0 && number >= 1.0).then_some(number as usize)?;
     outputs.get(place - 1)
 }
 
-fn order(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Vec<Order>, Refusal> {
+fn parse_order_by(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Vec<Order>, Refusal> {
     let exprs = match query.order_by.as_ref().map(|order| &order.kind) {
         None => return Ok(Vec::new()),
         Some(OrderByKind::Expressions(exprs)) => exprs,
@@ -277,12 +289,12 @@ fn order(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Vec<Order>,
         }
     };
     let order = |OrderByExpr { expr, options, with_fill }: &OrderByExpr| {
-        let at = place(expr);
+        let at = start_location(expr);
         if with_fill.is_some() || matches!(options.sort, Some(OrderBySort::Using(_))) {
             return refuse(at, "ORDER BY takes ASC or DESC, and NULLS FIRST or LAST");
         }
-        let value = match number(expr) {
-            Some(number) => match output(number, outputs) {
+        let value = match parse_number(expr) {
+            Some(number) => match output_by_ordinal(number, outputs) {
                 Some(_) => Value::Output(number as usize - 1),
                 None => {
                     return refuse(
@@ -299,10 +311,10 @@ fn order(query: &Query, outputs: &[Output], scope: &Scope) -> Result<Vec<Order>,
     exprs.iter().map(order).collect()
 }
 
-fn limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
-    let whole = |expr: &Expr| match number(expr).filter(|n| *n >= 0.0 && n.fract() == 0.0) {
+fn parse_limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
+    let whole = |expr: &Expr| match parse_number(expr).filter(|n| *n >= 0.0 && n.fract() == 0.0) {
         Some(number) => Ok(number as u64),
-        None => refuse(place(expr), "LIMIT and OFFSET need a whole number"),
+        None => refuse(start_location(expr), "LIMIT and OFFSET need a whole number"),
     };
     match &query.limit_clause {
         None => Ok((None, 0)),
@@ -316,7 +328,7 @@ fn limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
 }
 
 /// Rejects a query that exceeds the nesting limit.
-fn check_depth(question: &Question) -> Result<(), Refusal> {
+fn check_depth(question: &ParsedQuery) -> Result<(), Refusal> {
     let of_order = question.order.iter().map(|order| &order.value);
     let mut values = question.outputs.iter().map(|output| &output.value).chain(of_order);
     let shallow = values.all(|value| value.depth() <= MAX_DEPTH)

@@ -4,8 +4,8 @@ use std::iter::once;
 
 use serde_json::Value;
 use tributary_job::query::{Answer, AnswerValue, Figure, Label};
-use tributary_value::number::thousands;
-use tributary_value::terminal::aligned;
+use tributary_value::number::format_thousands;
+use tributary_value::terminal::align_columns;
 
 use crate::Forecast;
 
@@ -64,9 +64,9 @@ pub fn cells(answer: &Answer) -> Cells {
         let mut cells = Vec::new();
         for (shown, interval) in row.iter().zip(&intervals) {
             match shown {
-                AnswerValue::Group(label) => cells.push(label_in_words(label)),
+                AnswerValue::Group(label) => cells.push(format_label(label)),
                 AnswerValue::Figure(figure) => {
-                    let (value, within) = in_words(figure);
+                    let (value, within) = format_figure(figure);
                     cells.push(value);
                     cells.extend(interval.then_some(within));
                 }
@@ -87,13 +87,13 @@ pub fn forecast(forecast: &Forecast) -> String {
 /// Formats the predicted interval widths as table cells.
 pub fn widths(forecast: &Forecast) -> Cells {
     let heading = |words, is_text| Heading { words, is_text, interval_of: None };
-    let rows = forecast.rows.map(|rows| format!("{} rows", thousands(rows)));
+    let rows = forecast.rows.map(|rows| format!("{} rows", format_thousands(rows)));
     let rows = rows.into_iter().map(|words| heading(words, false));
     let columns = [heading("in a group of".to_owned(), true)].into_iter().chain(rows).collect();
     let width = |width: &Option<f64>| match width {
         Some(width) => {
             let digits = decimals(*width);
-            format!("± {}", thousands(format!("{width:.digits$}")))
+            format!("± {}", format_thousands(format!("{width:.digits$}")))
         }
         None => "too few".to_owned(),
     };
@@ -107,18 +107,19 @@ pub fn widths(forecast: &Forecast) -> Cells {
 pub fn csv(answer: &Answer) -> String {
     let cell = |value: Value| match value {
         Value::Null => String::new(),
-        Value::String(text) => no_formula(&text),
+        Value::String(text) => escape_formula(&text),
         value => value.to_string(),
     };
-    let names = columns(answer).iter().map(|name| no_formula(name)).collect();
+    let names = columns(answer).iter().map(|name| escape_formula(name)).collect();
     let rows = answer.rows.iter().map(|row| values(answer, row).into_iter().map(cell).collect());
     write_csv(once(names).chain(rows))
 }
 
 /// Comma-separated values of any rows. A cell that is no number is written so that no spreadsheet runs it as a formula.
 pub fn csv_rows(rows: &[Vec<String>]) -> String {
-    let cell =
-        |text: &String| if text.parse::<f64>().is_ok() { text.clone() } else { no_formula(text) };
+    let cell = |text: &String| {
+        if text.parse::<f64>().is_ok() { text.clone() } else { escape_formula(text) }
+    };
     write_csv(rows.iter().map(|row| row.iter().map(cell).collect()))
 }
 
@@ -164,12 +165,12 @@ pub(crate) fn values(answer: &Answer, row: &[AnswerValue]) -> Vec<Value> {
         match shown {
             AnswerValue::Group(Label::Text(text)) => values.push(Value::from(text.as_str())),
             AnswerValue::Group(Label::Truth(truth)) => values.push(Value::from(*truth)),
-            AnswerValue::Group(Label::Number(number)) => values.push(number_of(*number, None)),
+            AnswerValue::Group(Label::Number(number)) => values.push(rounded_number(*number, None)),
             AnswerValue::Group(Label::Missing) => values.push(Value::Null),
             AnswerValue::Group(Label::Others) => values.push(Value::from(OTHERS)),
             AnswerValue::Figure(Figure { value, within }) => {
                 let number = |value: Option<f64>| {
-                    value.map_or(Value::Null, |value| number_of(value, *within))
+                    value.map_or(Value::Null, |value| rounded_number(value, *within))
                 };
                 values.push(number(*value));
                 if has_interval(answer, at) {
@@ -189,7 +190,7 @@ pub(crate) fn has_interval(answer: &Answer, column: usize) -> bool {
 }
 
 /// Rounds away insignificant digits: those far below the interval's width, or floating-point error.
-fn number_of(value: f64, within: Option<(f64, f64)>) -> Value {
+fn rounded_number(value: f64, within: Option<(f64, f64)>) -> Value {
     let text = match within {
         Some((low, high)) => format!("{value:.*}", decimals((high - low) / 2.0) + 2),
         None => format!("{value:.*e}", DIGITS - 1),
@@ -212,19 +213,19 @@ fn decimals(width: f64) -> usize {
 }
 
 /// Formats a value and its interval, which may be empty.
-pub fn in_words(figure: &Figure) -> (String, String) {
+pub fn format_figure(figure: &Figure) -> (String, String) {
     match *figure {
         Figure { value: None, within: Some((_, high)) } => {
-            (format!("fewer than {}", thousands(high)), String::new())
+            (format!("fewer than {}", format_thousands(high)), String::new())
         }
         Figure { value: None, within: None } => ("-".to_owned(), String::new()),
-        Figure { value: Some(value), within: None } => (plain(value), String::new()),
+        Figure { value: Some(value), within: None } => (format_exact(value), String::new()),
         Figure { value: Some(value), within: Some((low, high)) } => {
             let digits = decimals((high - low) / 2.0);
             let number = |value: f64| {
                 let text = format!("{value:.digits$}");
                 let is_zero = !text.contains(|digit: char| matches!(digit, '1'..='9'));
-                thousands(if is_zero { text.trim_start_matches('-') } else { &text })
+                format_thousands(if is_zero { text.trim_start_matches('-') } else { &text })
             };
             let between = if low < 0.0 { "to" } else { "-" };
             (number(value), format!("{} {between} {}", number(low), number(high)))
@@ -233,8 +234,8 @@ pub fn in_words(figure: &Figure) -> (String, String) {
 }
 
 /// A number with all digits that it has.
-fn plain(value: f64) -> String {
-    thousands(number_of(value, None))
+fn format_exact(value: f64) -> String {
+    format_thousands(rounded_number(value, None))
 }
 
 fn is_text(label: &Label) -> bool {
@@ -242,12 +243,12 @@ fn is_text(label: &Label) -> bool {
 }
 
 /// Formats a group's label for display.
-pub fn label_in_words(label: &Label) -> String {
+pub fn format_label(label: &Label) -> String {
     match label {
         Label::Text(text) => text.clone(),
         Label::Truth(truth) => truth.to_string(),
         // A year or a code: 2018, and not 2,018.
-        Label::Number(number) => number_of(*number, None).to_string(),
+        Label::Number(number) => rounded_number(*number, None).to_string(),
         Label::Missing => "(missing)".to_owned(),
         Label::Others => OTHERS.to_owned(),
     }
@@ -259,12 +260,12 @@ impl Cells {
         let names = self.columns.iter().map(|column| column.words.clone()).collect();
         let lines: Vec<Vec<String>> = once(names).chain(self.rows.iter().cloned()).collect();
         let is_number = |at: usize| self.columns.get(at).is_some_and(|column| !column.is_text);
-        aligned(&lines, is_number).into_iter().map(|line| line + "\n").collect()
+        align_columns(&lines, is_number).into_iter().map(|line| line + "\n").collect()
     }
 }
 
 /// Prefixes an apostrophe to text that a spreadsheet would evaluate as a formula.
-fn no_formula(text: &str) -> String {
+fn escape_formula(text: &str) -> String {
     let formula =
         text.starts_with(['=', '+', '-', '@', '\t', '\r']) && text.parse::<f64>().is_err();
     if formula { format!("'{text}") } else { text.to_owned() }
@@ -326,13 +327,13 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
         assert_eq!(json[0].get("warnings"), None);
         assert_eq!((&json[0]["n"], &json[1]["port"]), (&Value::from(41_210), &Value::from("=1+1")));
         assert_eq!((&json[2]["n"], &json[2]["n_high"]), (&Value::Null, &Value::from(1110)));
-        assert_eq!(no_formula("-5"), "-5", "a number is not a formula");
+        assert_eq!(escape_formula("-5"), "-5", "a number is not a formula");
     }
 
     #[test]
     fn numbers_are_grouped_and_end_where_they_say_nothing() {
-        assert_eq!(plain(0.1 + 0.2), "0.3");
-        assert_eq!(plain(4_960.000_000_000_003), "4,960");
-        assert_eq!(number_of(-0.0, None).to_string(), "0");
+        assert_eq!(format_exact(0.1 + 0.2), "0.3");
+        assert_eq!(format_exact(4_960.000_000_000_003), "4,960");
+        assert_eq!(rounded_number(-0.0, None).to_string(), "0");
     }
 }

@@ -34,7 +34,8 @@ fn days(first: &str, last: &str, unit: TimeUnit) -> Days {
 
 fn ask(text: &str) -> Result<QuerySpec, Refusal> {
     let person = Person { column: "pilot".into(), records: 4 };
-    Question::parse(text)?.ask(&schema(), &Options { person: Some(person), ..Options::default() })
+    ParsedQuery::parse(text)?
+        .compile(&schema(), &Options { person: Some(person), ..Options::default() })
 }
 
 /// Compiles a query that must be valid.
@@ -99,8 +100,8 @@ fn columns_are_named_as_they_are_typed() {
     let spec = asked(text);
     let names: Vec<&str> = spec.answer.columns.iter().map(|output| output.name.as_str()).collect();
     assert_eq!(names, ["origin", "COUNT( * )", "late", "month", "1 + COUNT(*)"]);
-    assert_eq!(Question::parse(text).unwrap().table(), "flights");
-    assert_eq!(Question::parse(text).unwrap().columns(), ["origin", "dep_delay", "month"]);
+    assert_eq!(ParsedQuery::parse(text).unwrap().table(), "flights");
+    assert_eq!(ParsedQuery::parse(text).unwrap().columns(), ["origin", "dep_delay", "month"]);
 }
 
 #[test]
@@ -120,8 +121,8 @@ fn writing_does_not_matter() {
 #[test]
 fn whole_numbers_are_suggested_as_people_write_them() {
     let hour = Kind::Number { min: 0.0, max: 20.0, values: None };
-    let question = Question::parse("SELECT hour, COUNT(*) FROM f GROUP BY hour").unwrap();
-    let refusal = question.ask(&Schema::new([("hour".to_owned(), hour)]), &Options::default());
+    let question = ParsedQuery::parse("SELECT hour, COUNT(*) FROM f GROUP BY hour").unwrap();
+    let refusal = question.compile(&Schema::new([("hour".to_owned(), hour)]), &Options::default());
     let refusal = refusal.unwrap_err().to_string();
     assert!(refusal.ends_with("use FLOOR(hour)"), "{refusal}");
 }
@@ -130,7 +131,7 @@ fn whole_numbers_are_suggested_as_people_write_them() {
 fn conditions_become_what_they_say() {
     let filter = |text: &str| {
         let spec = asked(&format!("SELECT COUNT(*) FROM flights WHERE {text}"));
-        spec.condition(spec.filter.as_ref().unwrap())
+        spec.describe_condition(spec.filter.as_ref().unwrap())
     };
     for (text, words) in [
         (
@@ -221,9 +222,9 @@ fn groups_go_by_days_and_what_calendars_make_of_them() {
 #[test]
 fn what_means_less_than_one_may_think_is_said() {
     let remarks = |text: &str, takes_unknown| {
-        let question = Question::parse(&format!("SELECT COUNT(*) FROM f WHERE {text}")).unwrap();
-        let options = Options { takes_unknown, ..Options::default() };
-        question.ask_with_remarks(&schema(), &options).unwrap().1
+        let question = ParsedQuery::parse(&format!("SELECT COUNT(*) FROM f WHERE {text}")).unwrap();
+        let options = Options { allows_unknown_values: takes_unknown, ..Options::default() };
+        question.compile_with_remarks(&schema(), &options).unwrap().1
     };
     let said = remarks("landed BETWEEN '2013-02-01' AND '2013-02-28'", false);
     assert!(said.len() == 1 && said[0].contains("compare landed::DATE"), "{said:?}");
@@ -261,9 +262,9 @@ fn groups_are_values_numbers_or_bands() {
 fn persons_are_counted_where_they_are_protected() {
     let spec = asked("SELECT COUNT(DISTINCT Pilot), COUNT(*) FROM flights");
     assert_eq!(spec.norm_squared(Version::NEWEST), 4 + 16, "a person counts once, as 2");
-    let question = Question::parse("SELECT COUNT(DISTINCT pilot) FROM flights").unwrap();
+    let question = ParsedQuery::parse("SELECT COUNT(DISTINCT pilot) FROM flights").unwrap();
     assert!(question.columns().is_empty(), "nothing needs to be known of them");
-    let error = question.ask(&schema(), &Options::default()).unwrap_err().to_string();
+    let error = question.compile(&schema(), &Options::default()).unwrap_err().to_string();
     assert!(error.contains("where the privacy unit is a person"), "{error}");
 }
 
@@ -300,7 +301,10 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ("SELECT COUNT(*) FROM f WHERE day = 2013", "EXTRACT(YEAR FROM day)"),
         ("SELECT COUNT(*) FROM f WHERE day = '02/03/2013'", "write '2013-01-31'"),
         ("SELECT COUNT(*) FROM f WHERE day < '2013-02-09 12:00'", "has no times"),
-        ("SELECT COUNT(*) FROM f WHERE landed < '2013-02-09 12:00+01'", "each agency's local time zone"),
+        (
+            "SELECT COUNT(*) FROM f WHERE landed < '2013-02-09 12:00+01'",
+            "each agency's local time zone",
+        ),
         (
             "SELECT COUNT(*) FROM f WHERE origin > '2013-02-09'",
             "no value of origin is written like",
@@ -336,7 +340,10 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ("SELECT COUNT(*) FROM f UNION SELECT 1 FROM f", "UNION: run the queries"),
         ("WITH a AS (SELECT 1) SELECT COUNT(*) FROM a", "line 1, column 1: WITH"),
         ("SELECT SUM(dep_delay) OVER () FROM f", "Use GROUP BY"),
-        ("SELECT COUNT(*) FROM f WHERE tail LIKE 'N%'", "text patterns are not supported: name the values"),
+        (
+            "SELECT COUNT(*) FROM f WHERE tail LIKE 'N%'",
+            "text patterns are not supported: name the values",
+        ),
         ("SELECT SUM(CASE WHEN cancelled THEN 1 END) FROM f", "FILTER (WHERE x > 5)"),
         ("SELECT AVG(dep_delay * 2) FROM f", "AVG takes a column alone"),
         ("SELECT SUM(distance * distance) FROM f", "two different columns"),
@@ -347,7 +354,10 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
             "SELECT COUNT(*) FROM f WHERE dep_dela > 5",
             "there is no column dep_dela; did you mean dep_delay?",
         ),
-        ("SELECT COUNT(*) FROM f WHERE origin = JFK", "did you mean 'JFK', in single quotation marks?"),
+        (
+            "SELECT COUNT(*) FROM f WHERE origin = JFK",
+            "did you mean 'JFK', in single quotation marks?",
+        ),
         ("SELECT COUNT(*) FROM f WHERE origin = NULL", "use IS NULL"),
         ("SELECT COUNT(*) FROM f WHERE dep_delay = 'late'", "dep_delay holds numbers"),
         ("SELECT COUNT(*) FROM f WHERE dep_delay", "compare it, as in dep_delay > 5"),
@@ -480,7 +490,7 @@ proptest! {
             // Every compiled query can be evaluated, or is rejected as too large.
             let _ = spec.validate();
             prop_assert!(spec.layout().is_some(), "{text}");
-            spec.in_words();
+            spec.describe_query();
         }
     }
 

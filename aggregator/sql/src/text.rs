@@ -9,16 +9,16 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use crate::refusal::{Refusal, refuse};
 
 /// Maximum query length in bytes.
-const LONGEST: usize = 64 * 1024;
+const MAX_QUERY_BYTES: usize = 64 * 1024;
 
 /// Maximum tokens, excluding list values. Each may add a level to the syntax tree.
-const MOST_WORDS: usize = 2000;
+const MAX_TOKENS: usize = 2000;
 
 /// Stack size of the parser thread in bytes, far more than the deepest allowed tree needs.
-const STACK: usize = 64 << 20;
+const PARSER_STACK_BYTES: usize = 64 << 20;
 
 /// SQL keywords that also occur as column names, and that the parser then misreads.
-const COLUMNS: [Keyword; 13] = [
+const AMBIGUOUS_KEYWORDS: [Keyword; 13] = [
     Keyword::ALL,
     Keyword::INTERVAL,
     Keyword::TRIM,
@@ -41,12 +41,13 @@ pub(crate) struct Text<'a> {
 }
 
 /// Runs `work` on a thread with a large stack, so that neither a deep tree nor a parser panic can stop the process.
-pub(crate) fn guarded<T: Send>(
+pub(crate) fn run_on_parser_thread<T: Send>(
     work: impl FnOnce() -> Result<T, Refusal> + Send,
 ) -> Result<T, Refusal> {
     let nowhere = Location::empty();
     std::thread::scope(|scope| {
-        let worker = std::thread::Builder::new().stack_size(STACK).spawn_scoped(scope, work);
+        let worker =
+            std::thread::Builder::new().stack_size(PARSER_STACK_BYTES).spawn_scoped(scope, work);
         match worker {
             Ok(worker) => {
                 worker.join().unwrap_or_else(|_| refuse(nowhere, "this cannot be read as SQL"))
@@ -60,11 +61,11 @@ pub(crate) fn guarded<T: Send>(
 
 impl<'a> Text<'a> {
     /// Tokenises `source` and checks the size limits.
-    pub(crate) fn of(source: &'a str) -> Result<Self, Refusal> {
-        if source.len() > LONGEST {
+    pub(crate) fn tokenize(source: &'a str) -> Result<Self, Refusal> {
+        if source.len() > MAX_QUERY_BYTES {
             return refuse(
                 Location::empty(),
-                format!("longer than {LONGEST} bytes: shorten the query"),
+                format!("longer than {MAX_QUERY_BYTES} bytes: shorten the query"),
             );
         }
         let tokens = Tokenizer::new(&DuckDbDialect, source).tokenize_with_location();
@@ -73,8 +74,8 @@ impl<'a> Text<'a> {
         let in_lists = |token: &&TokenWithSpan| {
             matches!(token.token, Token::Comma | Token::Number(..) | Token::SingleQuotedString(_))
         };
-        if tokens.len() - tokens.iter().filter(in_lists).count() > MOST_WORDS {
-            let problem = format!("more than {MOST_WORDS} words: shorten the query");
+        if tokens.len() - tokens.iter().filter(in_lists).count() > MAX_TOKENS {
+            let problem = format!("more than {MAX_TOKENS} words: shorten the query");
             return refuse(Location::empty(), problem);
         }
         Ok(Self { source, tokens })
@@ -85,8 +86,8 @@ impl<'a> Text<'a> {
         let parser = Parser::new(&DuckDbDialect).try_with_sql(self.source);
         parser.and_then(|mut parser| parser.parse_statements()).or_else(|error| match error {
             ParserError::TokenizerError(text) | ParserError::ParserError(text) => {
-                let (problem, at) = placed(&text);
-                let problem = self.keyword().unwrap_or(problem);
+                let (problem, at) = split_location(&text);
+                let problem = self.keyword_hint().unwrap_or(problem);
                 refuse(at.unwrap_or_else(|| self.end()), problem)
             }
             ParserError::RecursionLimitExceeded => {
@@ -96,7 +97,7 @@ impl<'a> Text<'a> {
     }
 
     /// Suggests quoting a column that is named like a keyword, if that alone fixes the syntax error.
-    fn keyword(&self) -> Option<String> {
+    fn keyword_hint(&self) -> Option<String> {
         let quoted = |quoted: &str| {
             let tokens = self.tokens.iter().cloned().map(|mut token| {
                 if let Token::Word(word) = &mut token.token
@@ -111,18 +112,20 @@ impl<'a> Text<'a> {
         };
         let is_column = |word: &&str| quoted(word).parse_statements().is_ok();
         let words = self.tokens.iter().filter_map(|token| match &token.token {
-            Token::Word(word) if COLUMNS.contains(&word.keyword) => Some(word.value.as_str()),
+            Token::Word(word) if AMBIGUOUS_KEYWORDS.contains(&word.keyword) => {
+                Some(word.value.as_str())
+            }
             _ => None,
         });
-        let word = words.take(COLUMNS.len()).find(is_column)?;
+        let word = words.take(AMBIGUOUS_KEYWORDS.len()).find(is_column)?;
         Some(format!(
             "{word} is an SQL keyword: write a column of this name as \"{word}\" in quotation marks"
         ))
     }
 
     /// Returns the location of a keyword's first occurrence.
-    pub(crate) fn place(&self, keyword: Keyword) -> Location {
-        let is = |token: &&TokenWithSpan| is(&token.token, keyword);
+    pub(crate) fn keyword_location(&self, keyword: Keyword) -> Location {
+        let is = |token: &&TokenWithSpan| is_keyword(&token.token, keyword);
         self.tokens.iter().find(is).map_or_else(Location::empty, |token| token.span.start)
     }
 
@@ -140,7 +143,7 @@ impl<'a> Text<'a> {
                 Token::RParen => depth -= 1,
                 _ => {}
             }
-            let ends = depth == 0 && (*token == Token::Comma || is(token, Keyword::FROM));
+            let ends = depth == 0 && (*token == Token::Comma || is_keyword(token, Keyword::FROM));
             if inside && ends {
                 parts.extend(part.take().map(|(start, end)| self.between(start, end)));
                 if *token != Token::Comma {
@@ -149,7 +152,7 @@ impl<'a> Text<'a> {
             } else if inside {
                 part = Some((part.map_or(span.start, |(start, _)| start), span.end));
             }
-            inside |= depth == 0 && is(token, Keyword::SELECT);
+            inside |= depth == 0 && is_keyword(token, Keyword::SELECT);
         }
         parts.extend(part.map(|(start, end)| self.between(start, end)));
         parts
@@ -173,12 +176,12 @@ impl<'a> Text<'a> {
     }
 }
 
-fn is(token: &Token, keyword: Keyword) -> bool {
+fn is_keyword(token: &Token, keyword: Keyword) -> bool {
     matches!(token, Token::Word(word) if word.keyword == keyword)
 }
 
 /// Splits the location from the end of a parser message.
-fn placed(text: &str) -> (String, Option<Location>) {
+fn split_location(text: &str) -> (String, Option<Location>) {
     const LINE: &str = " at Line: ";
     const COLUMN: &str = ", Column: ";
     let whole = || (text.to_owned(), None);
@@ -199,18 +202,18 @@ mod tests {
     fn parts_are_found_as_they_were_written() {
         let text = "-- first\nSELECT origin, /* all */ COUNT( * )  AS n,\n  AVG(a ,b) + 1 -- mean\n FROM t";
         assert_eq!(
-            Text::of(text).unwrap().outputs(),
+            Text::tokenize(text).unwrap().outputs(),
             ["origin", "COUNT( * ) AS n", "AVG(a ,b) + 1"]
         );
-        assert_eq!(Text::of("SELECT (1, 2), 'é,'").unwrap().outputs(), ["(1, 2)", "'é,'"]);
-        assert!(Text::of("").unwrap().outputs().is_empty());
+        assert_eq!(Text::tokenize("SELECT (1, 2), 'é,'").unwrap().outputs(), ["(1, 2)", "'é,'"]);
+        assert!(Text::tokenize("").unwrap().outputs().is_empty());
     }
 
     #[test]
     fn a_message_is_taken_apart() {
-        let (problem, at) = placed("Expected: x, found: y at Line: 3, Column: 14");
+        let (problem, at) = split_location("Expected: x, found: y at Line: 3, Column: 14");
         assert_eq!((problem.as_str(), at), ("Expected: x, found: y", Some(Location::new(3, 14))));
-        assert_eq!(placed("no place"), ("no place".to_owned(), None));
-        assert_eq!(placed(" at Line: x, Column: 1").1, None);
+        assert_eq!(split_location("no place"), ("no place".to_owned(), None));
+        assert_eq!(split_location(" at Line: x, Column: 1").1, None);
     }
 }

@@ -6,50 +6,52 @@ use sqlparser::ast::{
 use tributary_job::query::{TimeField, TimePart, TimeUnit};
 
 /// The message that lists the supported parts.
-pub(crate) const KNOWN: &str = "for a date column, EXTRACT takes YEAR, QUARTER, MONTH, WEEK, DAY, DOY, DOW, ISODOW, HOUR, MINUTE and SECOND, and \
+pub(crate) const SUPPORTED_PARTS: &str = "for a date column, EXTRACT takes YEAR, QUARTER, MONTH, WEEK, DAY, DOY, DOW, ISODOW, HOUR, MINUTE and SECOND, and \
  DATE_TRUNC 'year' to 'second'";
 
 /// Returns the operand and the extracted part, or `None` if this is not a date part expression.
-pub(crate) fn part(expr: &Expr) -> Option<(&Expr, TimePart)> {
+pub(crate) fn parse_time_part(expr: &Expr) -> Option<(&Expr, TimePart)> {
     match expr {
         Expr::Extract { field, expr, .. } => {
-            Some((expr, TimePart::Field(field_of(&field.to_string())?)))
+            Some((expr, TimePart::Field(parse_field(&field.to_string())?)))
         }
         Expr::Cast { expr, data_type: DataType::Date, .. } => {
             Some((expr, TimePart::Unit(TimeUnit::Day)))
         }
-        Expr::Function(function) => of_function(function),
+        Expr::Function(function) => parse_time_function(function),
         _ => None,
     }
 }
 
-fn of_function(function: &Function) -> Option<(&Expr, TimePart)> {
+fn parse_time_function(function: &Function) -> Option<(&Expr, TimePart)> {
     if function.filter.is_some() || function.over.is_some() {
         return None;
     }
     let FunctionArguments::List(list) = &function.args else { return None };
     let name = function.name.to_string().to_lowercase();
     match (name.as_str(), list.args.as_slice()) {
-        ("date", [of_day]) => Some((of(of_day)?, TimePart::Unit(TimeUnit::Day))),
-        ("date_trunc" | "datetrunc", [unit, column]) => {
-            Some((of(column)?, TimePart::Unit(unit_of(&text(of(unit)?)?)?)))
-        }
-        ("date_part" | "datepart", [field, column]) => {
-            Some((of(column)?, TimePart::Field(field_of(&text(of(field)?)?)?)))
-        }
-        (name, [column]) => Some((of(column)?, TimePart::Field(field_of(name)?))),
+        ("date", [of_day]) => Some((argument_expr(of_day)?, TimePart::Unit(TimeUnit::Day))),
+        ("date_trunc" | "datetrunc", [unit, column]) => Some((
+            argument_expr(column)?,
+            TimePart::Unit(parse_unit(&string_literal(argument_expr(unit)?)?)?),
+        )),
+        ("date_part" | "datepart", [field, column]) => Some((
+            argument_expr(column)?,
+            TimePart::Field(parse_field(&string_literal(argument_expr(field)?)?)?),
+        )),
+        (name, [column]) => Some((argument_expr(column)?, TimePart::Field(parse_field(name)?))),
         _ => None,
     }
 }
 
-fn of(argument: &FunctionArg) -> Option<&Expr> {
+fn argument_expr(argument: &FunctionArg) -> Option<&Expr> {
     match argument {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr),
         _ => None,
     }
 }
 
-fn text(expr: &Expr) -> Option<String> {
+fn string_literal(expr: &Expr) -> Option<String> {
     match expr {
         Expr::Value(value) => match &value.value {
             Literal::SingleQuotedString(text) => Some(text.clone()),
@@ -59,7 +61,7 @@ fn text(expr: &Expr) -> Option<String> {
     }
 }
 
-fn field_of(name: &str) -> Option<TimeField> {
+fn parse_field(name: &str) -> Option<TimeField> {
     Some(match name.to_lowercase().as_str() {
         "year" | "years" => TimeField::Year,
         "quarter" | "quarters" => TimeField::Quarter,
@@ -76,7 +78,7 @@ fn field_of(name: &str) -> Option<TimeField> {
     })
 }
 
-fn unit_of(name: &str) -> Option<TimeUnit> {
+fn parse_unit(name: &str) -> Option<TimeUnit> {
     Some(match name.to_lowercase().as_str() {
         "year" | "years" => TimeUnit::Year,
         "quarter" | "quarters" => TimeUnit::Quarter,

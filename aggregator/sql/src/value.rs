@@ -7,8 +7,8 @@ use sqlparser::ast::{
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{Operator, TimePart, TimeUnit};
 
+use crate::ast::{Aggregate, Name, Part, Value, same_name};
 use crate::condition;
-use crate::question::{Aggregate, Name, Part, Value, same};
 use crate::refusal::{Refusal, refuse};
 use crate::time;
 
@@ -21,7 +21,7 @@ pub(crate) struct Scope {
 }
 
 /// Returns an expression's start location, without recursion so that deep trees are safe.
-pub(crate) fn place(expr: &Expr) -> Location {
+pub(crate) fn start_location(expr: &Expr) -> Location {
     let mut expr = expr;
     loop {
         expr = match expr {
@@ -48,13 +48,15 @@ pub(crate) fn place(expr: &Expr) -> Location {
 }
 
 /// Parses a column reference, optionally with a date or time part.
-pub(crate) fn column(expr: &Expr, scope: &Scope) -> Option<Name> {
-    if let Some((of, part)) = time::part(expr) {
-        let name = column(of, scope)?;
+pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<Name> {
+    if let Some((operand, part)) = time::parse_time_part(expr) {
+        let name = parse_column(operand, scope)?;
         return match (name.part, part) {
             (None, part) => Some(Name { part: Some(part), ..name }),
             // A value truncated to a day or month is already a date.
-            (Some(of @ TimePart::Unit(_)), TimePart::Unit(TimeUnit::Day)) if of.is_of_days() => {
+            (Some(operand @ TimePart::Unit(_)), TimePart::Unit(TimeUnit::Day))
+                if operand.is_date_part() =>
+            {
                 Some(name)
             }
             _ => None,
@@ -62,12 +64,12 @@ pub(crate) fn column(expr: &Expr, scope: &Scope) -> Option<Name> {
     }
     let part = None;
     match expr {
-        Expr::Nested(inner) => column(inner, scope),
+        Expr::Nested(inner) => parse_column(inner, scope),
         Expr::Identifier(name) => {
             Some(Name { text: name.value.clone(), part, at: name.span.start })
         }
         Expr::CompoundIdentifier(names) => match names.as_slice() {
-            [table, name] if scope.tables.iter().any(|known| same(known, &table.value)) => {
+            [table, name] if scope.tables.iter().any(|known| same_name(known, &table.value)) => {
                 Some(Name { text: name.value.clone(), part, at: table.span.start })
             }
             _ => None,
@@ -78,7 +80,7 @@ pub(crate) fn column(expr: &Expr, scope: &Scope) -> Option<Name> {
 
 /// Parses a numeric literal and returns it with its source text.
 pub(crate) fn written_number(expr: &Expr) -> Option<(f64, String)> {
-    let value = number(expr)?;
+    let value = parse_number(expr)?;
     let text = match expr {
         Expr::Value(literal) => literal.value.to_string(),
         _ => value.to_string(),
@@ -87,12 +89,14 @@ pub(crate) fn written_number(expr: &Expr) -> Option<(f64, String)> {
 }
 
 /// Parses a numeric literal.
-pub(crate) fn number(expr: &Expr) -> Option<f64> {
+pub(crate) fn parse_number(expr: &Expr) -> Option<f64> {
     match expr {
         Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Plus, expr: inner } => {
-            number(inner)
+            parse_number(inner)
         }
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => number(expr).map(|number| -number),
+        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
+            parse_number(expr).map(|number| -number)
+        }
         Expr::Value(value) => match &value.value {
             Literal::Number(text, _) => {
                 text.replace('_', "").parse().ok().filter(|number: &f64| number.is_finite())
@@ -104,28 +108,28 @@ pub(crate) fn number(expr: &Expr) -> Option<f64> {
 }
 
 /// Parses a grouping expression: a column, or a column binned with `FLOOR`.
-pub(crate) fn part(expr: &Expr, scope: &Scope) -> Option<Part> {
+pub(crate) fn parse_group_key(expr: &Expr, scope: &Scope) -> Option<Part> {
     match expr {
-        Expr::Nested(inner) => part(inner, scope),
+        Expr::Nested(inner) => parse_group_key(inner, scope),
         Expr::Floor { expr, field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) } => {
-            let (of, width) = match unnested(expr) {
+            let (operand, width) = match unnested(expr) {
                 Expr::BinaryOp { left, op: BinaryOperator::Divide, right } => {
-                    (left.as_ref(), number(right)?)
+                    (left.as_ref(), parse_number(right)?)
                 }
                 other => (other, 1.0),
             };
-            Some(Part { column: column(of, scope)?, width: Some(width), times: 1.0 })
+            Some(Part { column: parse_column(operand, scope)?, width: Some(width), times: 1.0 })
         }
         Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } => {
-            let (of, times) = match (number(left), number(right)) {
+            let (operand, times) = match (parse_number(left), parse_number(right)) {
                 (None, Some(times)) => (left, times),
                 (Some(times), None) => (right, times),
                 _ => return None,
             };
-            let bands = part(of, scope).filter(|part| part.width.is_some())?;
+            let bands = parse_group_key(operand, scope).filter(|part| part.width.is_some())?;
             Some(Part { times: bands.times * times, ..bands })
         }
-        _ => Some(Part { column: column(expr, scope)?, width: None, times: 1.0 }),
+        _ => Some(Part { column: parse_column(expr, scope)?, width: None, times: 1.0 }),
     }
 }
 
@@ -138,16 +142,16 @@ fn unnested(expr: &Expr) -> &Expr {
 
 /// Parses a result expression.
 pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
-    if let Some(number) = number(expr) {
+    if let Some(number) = parse_number(expr) {
         return Ok(Value::Number(number));
     }
     if let Expr::Identifier(name) = expr {
-        let output = scope.outputs.iter().find(|(known, _)| same(known, &name.value));
+        let output = scope.outputs.iter().find(|(known, _)| same_name(known, &name.value));
         if let Some((_, output)) = output {
             return Ok(Value::Output(*output));
         }
     }
-    if let Some(part) = part(expr, scope) {
+    if let Some(part) = parse_group_key(expr, scope) {
         return Ok(Value::Part(part));
     }
     match expr {
@@ -166,19 +170,19 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
                 BinaryOperator::Divide => Operator::Over,
                 other => {
                     let problem = format!("{other} is not supported here: use +, -, * or /");
-                    return refuse(place(expr), problem);
+                    return refuse(start_location(expr), problem);
                 }
             };
             let (left, right) = (value(left, scope)?, value(right, scope)?);
             Ok(Value::Combined(Box::new(left), by, Box::new(right)))
         }
-        Expr::Function(function) => aggregate(function, scope),
-        other => refuse(place(other), unsupported(other)),
+        Expr::Function(function) => parse_aggregate(function, scope),
+        other => refuse(start_location(other), unsupported_message(other)),
     }
 }
 
 /// Explains why an expression is unsupported, and suggests an alternative.
-pub(crate) fn unsupported(expr: &Expr) -> String {
+pub(crate) fn unsupported_message(expr: &Expr) -> String {
     let text = match expr {
         Expr::Subquery(_) | Expr::Exists { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } => {
             "subqueries are not supported: run two separate queries"
@@ -192,7 +196,7 @@ pub(crate) fn unsupported(expr: &Expr) -> String {
         Expr::Like { .. } | Expr::ILike { .. } | Expr::SimilarTo { .. } | Expr::RLike { .. } => {
             "text patterns are not supported: name the values, as in x IN ('a', 'b')"
         }
-        Expr::Extract { .. } => time::KNOWN,
+        Expr::Extract { .. } => time::SUPPORTED_PARTS,
         Expr::Ceil { .. } | Expr::Floor { .. } => {
             "write FLOOR of a column, or of a column over a number: FLOOR(x / 15) * 15"
         }
@@ -229,7 +233,7 @@ fn arguments(function: &Function) -> Result<Vec<&Expr>, Refusal> {
     each.collect()
 }
 
-fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
+fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
     let at = function.name.span().start;
     let name = function.name.to_string().to_uppercase();
     if function.over.is_some() {
@@ -240,13 +244,13 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
     let distinct = matches!(&function.args, FunctionArguments::List(list)
         if list.duplicate_treatment == Some(DuplicateTreatment::Distinct));
     if name == "SQRT" {
-        let (&[of], None) = (arguments.as_slice(), &function.filter) else {
+        let (&[operand], None) = (arguments.as_slice(), &function.filter) else {
             return refuse(at, "SQRT has one argument, and no FILTER of its own");
         };
-        return Ok(Value::Root(Box::new(value(of, scope)?)));
+        return Ok(Value::Root(Box::new(value(operand, scope)?)));
     }
-    let argument = |place: usize| match arguments.get(place) {
-        Some(expr) => column(expr, scope).ok_or_else(|| within(&name, expr)),
+    let argument = |index: usize| match arguments.get(index) {
+        Some(expr) => parse_column(expr, scope).ok_or_else(|| non_column_argument(&name, expr)),
         None => refuse(at, format!("{name} needs a column")),
     };
     let expected = match name.as_str() {
@@ -264,7 +268,7 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
         }
         "COUNT" => match arguments.first() {
             None => Aggregate::Rows,
-            Some(expr) if number(expr).is_some() => Aggregate::Rows,
+            Some(expr) if parse_number(expr).is_some() => Aggregate::Rows,
             Some(_) => Aggregate::Present(argument(0)?),
         },
         "SUM" => match arguments.first().and_then(|expr| factors(expr, scope)) {
@@ -280,15 +284,16 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
         "CORR" => Aggregate::Correlation(argument(0)?, argument(1)?),
         "REGR_SLOPE" => Aggregate::Slope(argument(0)?, argument(1)?),
         "MEDIAN" => Aggregate::Quantile(argument(0)?, 0.5),
-        "QUANTILE_CONT" => {
-            Aggregate::Quantile(argument(0)?, share(at, &name, arguments.get(1).copied())?)
-        }
+        "QUANTILE_CONT" => Aggregate::Quantile(
+            argument(0)?,
+            parse_quantile_level(at, &name, arguments.get(1).copied())?,
+        ),
         "PERCENTILE_CONT" => {
-            let at_share = share(at, &name, arguments.first().copied())?;
-            let (name, descending) = ordered(function, scope)?;
+            let at_share = parse_quantile_level(at, &name, arguments.first().copied())?;
+            let (name, descending) = parse_within_group(function, scope)?;
             Aggregate::Quantile(name, if descending { 1.0 - at_share } else { at_share })
         }
-        _ => return refuse(at, unknown(&name, arguments.first().copied(), scope)),
+        _ => return refuse(at, unknown_function_message(&name, arguments.first().copied(), scope)),
     };
     if arguments.len() != expected
         || (name != "PERCENTILE_CONT" && !function.within_group.is_empty())
@@ -300,7 +305,7 @@ fn aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal> {
     | Aggregate::Slope(x, y)
     | Aggregate::WeightedSum(x, y)
     | Aggregate::WeightedMean(x, y) = &found
-        && same(&x.text, &y.text)
+        && same_name(&x.text, &y.text)
     {
         return refuse(y.at, format!("{name} needs two different columns"));
     }
@@ -314,50 +319,55 @@ fn factors(expr: &Expr, scope: &Scope) -> Option<(Name, Name)> {
     let Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } = unnested(expr) else {
         return None;
     };
-    column(left, scope).zip(column(right, scope))
+    parse_column(left, scope).zip(parse_column(right, scope))
 }
 
 /// Returns the error for an aggregate argument that is not a column.
-fn within(name: &str, expr: &Expr) -> Refusal {
+fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
     let problem = match expr {
         Expr::BinaryOp { .. } | Expr::UnaryOp { .. } | Expr::Function(_) => format!(
             "{name} takes a column alone: compute with its result, as in {name}(x) * 2, or let agencies make the \
              column in their mappings"
         ),
-        other => unsupported(other),
+        other => unsupported_message(other),
     };
-    let Location { line, column } = place(expr);
+    let Location { line, column } = start_location(expr);
     Refusal { line, column, problem }
 }
 
 /// Parses a quantile level between 0 and 1.
-fn share(at: Location, name: &str, expr: Option<&Expr>) -> Result<f64, Refusal> {
-    match expr.and_then(number).filter(|share| (0.0..=1.0).contains(share)) {
+fn parse_quantile_level(at: Location, name: &str, expr: Option<&Expr>) -> Result<f64, Refusal> {
+    match expr.and_then(parse_number).filter(|share| (0.0..=1.0).contains(share)) {
         Some(share) => Ok(share),
-        None => refuse(at, format!("{name} needs a fraction between 0 and 1, as in {name}(0.9 ...)")),
+        None => {
+            refuse(at, format!("{name} needs a fraction between 0 and 1, as in {name}(0.9 ...)"))
+        }
     }
 }
 
 /// Parses `WITHIN GROUP (ORDER BY column)`, and returns the column and whether the order is descending.
-fn ordered(function: &Function, scope: &Scope) -> Result<(Name, bool), Refusal> {
+fn parse_within_group(function: &Function, scope: &Scope) -> Result<(Name, bool), Refusal> {
     let [order] = &function.within_group[..] else {
         let at = function.name.span().start;
         return refuse(at, "write PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY column)");
     };
-    let name = column(&order.expr, scope).ok_or_else(|| within("PERCENTILE_CONT", &order.expr))?;
+    let name = parse_column(&order.expr, scope)
+        .ok_or_else(|| non_column_argument("PERCENTILE_CONT", &order.expr))?;
     Ok((name, order.options.sort == Some(OrderBySort::Desc)))
 }
 
 /// Suggests an alternative to an unsupported function.
-fn unknown(name: &str, argument: Option<&Expr>, scope: &Scope) -> String {
-    let of = argument.and_then(|expr| column(expr, scope)).map_or("x".to_owned(), |name| name.text);
-    let quantile = |share| format!("PERCENTILE_CONT({share}) WITHIN GROUP (ORDER BY {of})");
+fn unknown_function_message(name: &str, argument: Option<&Expr>, scope: &Scope) -> String {
+    let operand = argument
+        .and_then(|expr| parse_column(expr, scope))
+        .map_or("x".to_owned(), |name| name.text);
+    let quantile = |share| format!("PERCENTILE_CONT({share}) WITHIN GROUP (ORDER BY {operand})");
     match name {
         "MIN" => format!("MIN shows a single record. Use {}", quantile("0.01")),
         "MAX" => format!("MAX shows a single record. Use {}", quantile("0.99")),
         "ANY_VALUE" | "FIRST" | "LAST" | "ARG_MIN" | "ARG_MAX" | "LIST" | "ARRAY_AGG"
         | "STRING_AGG" | "GROUP_CONCAT" | "HISTOGRAM" | "MODE" => {
-            format!("{name} shows single values. Use COUNT(*) with GROUP BY {of}")
+            format!("{name} shows single values. Use COUNT(*) with GROUP BY {operand}")
         }
         "PERCENTILE_DISC" | "QUANTILE" | "QUANTILE_DISC" | "APPROX_QUANTILE" => {
             format!("{name} shows a single record. Use {}", quantile("0.5"))
@@ -367,7 +377,7 @@ fn unknown(name: &str, argument: Option<&Expr>, scope: &Scope) -> String {
                 .to_owned()
         }
         "DATE_TRUNC" | "DATE_PART" | "DATETRUNC" | "DATEPART" | "STRFTIME" | "MONTHNAME"
-        | "DAYNAME" | "DATE_DIFF" | "DATEDIFF" | "AGE" => time::KNOWN.to_owned(),
+        | "DAYNAME" | "DATE_DIFF" | "DATEDIFF" | "AGE" => time::SUPPORTED_PARTS.to_owned(),
         "ROUND" | "TRUNC" | "FORMAT" => {
             format!("{name}: leave it out. Figures are as exact as the intervals beside them")
         }

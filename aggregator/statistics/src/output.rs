@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use tributary_job::Plan;
 use tributary_job::query::QuerySpec;
-use tributary_render::{Section, in_lines};
+use tributary_render::{Section, format_sections};
 use tributary_sql::{Cost, DELTA, show};
 
 use crate::{AnalysisQuestion, Forecast, OutputFormat, Report, Schema};
@@ -66,8 +66,8 @@ impl Finished {
         };
         let released = query.describe(&agencies);
         report.json.insert("releases".to_owned(), json!(released));
-        report.sections.insert(0, Section::new("What leaves each agency").say_all(released));
-        report.sections.insert(0, Section::new("Cost").say(cost_line));
+        report.sections.insert(0, Section::new("What leaves each agency").paragraphs(released));
+        report.sections.insert(0, Section::new("Cost").paragraph(cost_line));
         let footer = format!("{} agencies. Nothing was asked or spent.", agencies.len());
         Ok(Self { report, agencies, cost, job: None, footer })
     }
@@ -99,7 +99,7 @@ impl Finished {
         report.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         match format {
             OutputFormat::Table => {
-                println!("{}\n\n{footer}", in_lines(&report.sections).trim_end())
+                println!("{}\n\n{footer}", format_sections(&report.sections).trim_end())
             }
             OutputFormat::Markdown => {
                 report.sections.iter().for_each(|section| println!("{}", section.markdown()))

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, anyhow, bail, ensure};
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec, Selection, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
-use tributary_sql::{Kind, Question};
+use tributary_sql::{Kind, ParsedQuery};
 
 use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
 
@@ -19,7 +19,7 @@ pub struct AnalysisQuestion<'a> {
     pub request: &'a dyn Request,
     /// The shared options.
     pub options: &'a Options,
-    condition: Option<Question>,
+    condition: Option<ParsedQuery>,
     named_columns: Option<Vec<String>>,
 }
 
@@ -35,7 +35,7 @@ impl<'a> AnalysisQuestion<'a> {
                 || (options.epsilon.is_none() && options.condition.is_none() && !options.plan),
             "this request measures nothing and costs nothing: leave out --epsilon, --where and --plan"
         );
-        let condition = options.condition.as_deref().map(Question::from_condition);
+        let condition = options.condition.as_deref().map(ParsedQuery::from_condition);
         let condition = condition.transpose().context("--where")?;
         Ok(Self { request, options, condition, named_columns: request.columns()? })
     }
@@ -48,7 +48,7 @@ impl<'a> AnalysisQuestion<'a> {
     /// Returns the columns that the request and the condition name, each once.
     pub fn named_columns(&self) -> Vec<String> {
         let mut names = self.named_columns.clone().unwrap_or_default();
-        for name in self.condition.iter().flat_map(Question::columns) {
+        for name in self.condition.iter().flat_map(ParsedQuery::columns) {
             if !names.iter().any(|known| known.to_lowercase() == name.to_lowercase()) {
                 names.push(name);
             }
@@ -119,7 +119,7 @@ impl<'a> AnalysisQuestion<'a> {
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
         let analysis = self.request.compile(schema)?;
         let filtered = self.condition.as_ref().map(|condition| {
-            condition.ask_with_remarks(columns, &tributary_sql::Options::default())
+            condition.compile_with_remarks(columns, &tributary_sql::Options::default())
         });
         let (mut read, filter, remarks) = match filtered.transpose().context("--where")? {
             Some((counting, remarks)) => (counting.columns, counting.filter, remarks),

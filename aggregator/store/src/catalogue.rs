@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{array, each, query, query_as, query_scalar};
+use crate::sql::{array, map_rows, query, query_as, query_scalar};
 
 /// A dataset as its node advertises it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct SignedCard {
 
 /// A dataset in the catalogue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Offered {
+pub struct OfferedDataset {
     /// The agency.
     pub agency: String,
     /// Ed25519 key of the agency's protocol messages.
@@ -150,11 +150,11 @@ impl Store {
     ) -> Result<Option<SignedCard>, StoreError> {
         let select = "SELECT card, signature FROM offer WHERE agency = $1 AND dataset = $2";
         let row = query(select).bind(agency).bind(dataset).fetch_optional(&self.pool).await?;
-        row.map_or(Ok(None), |row| signed(row.try_get(0)?, row.try_get(1)?))
+        row.map_or(Ok(None), |row| signed_card(row.try_get(0)?, row.try_get(1)?))
     }
 
     /// Returns the datasets of all unrevoked agencies, ordered by dataset and agency.
-    pub async fn offered(&self) -> Result<Vec<Offered>, StoreError> {
+    pub async fn offered_datasets(&self) -> Result<Vec<OfferedDataset>, StoreError> {
         let rows = query(
             "SELECT agency.name, agency.signing_key, offer.dataset, offer.records, offer.card,
                  offer.signature
@@ -163,14 +163,15 @@ impl Store {
         )
         .fetch_all(&self.pool)
         .await?;
-        each(&rows, |(agency, key, dataset, records, card, signature)| {
-            let (signing_key, card) = (array(key, "agency.signing_key")?, signed(card, signature)?);
-            Ok(Offered { agency, signing_key, dataset, records, card })
+        map_rows(&rows, |(agency, key, dataset, records, card, signature)| {
+            let (signing_key, card) =
+                (array(key, "agency.signing_key")?, signed_card(card, signature)?);
+            Ok(OfferedDataset { agency, signing_key, dataset, records, card })
         })
     }
 }
 
-fn signed(
+fn signed_card(
     card: Option<String>,
     signature: Option<Vec<u8>>,
 ) -> Result<Option<SignedCard>, StoreError> {

@@ -12,7 +12,7 @@ pub enum FailureCause {
     /// Another program has held the file for too long.
     Busy,
     /// The server does not answer, or has ended the connection.
-    Away,
+    Unreachable,
     /// The server rejects this user, or its certificate is not trusted.
     Refused,
     /// The file is damaged or was not written by this software.
@@ -23,7 +23,7 @@ pub enum FailureCause {
 
 impl FailureCause {
     /// Classifies an SQLite error.
-    pub(crate) fn of(error: &sqlx::Error) -> Self {
+    pub(crate) fn from_sqlite(error: &sqlx::Error) -> Self {
         let error = match error {
             sqlx::Error::Database(error) => error,
             sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => return Self::Busy,
@@ -64,7 +64,7 @@ impl FailureCause {
                 "Keep the file and restore a backup in its place (`aggregator backup restore`), then start \
                  the service again"
             }
-            Self::Away | Self::Refused | Self::Operation => "Nothing was changed",
+            Self::Unreachable | Self::Refused | Self::Operation => "Nothing was changed",
         }
     }
 
@@ -75,7 +75,9 @@ impl FailureCause {
             Self::ReadOnly => "Name the primary server under [store], or promote this one",
             Self::Failing => "Check the disks of its server, whose log has details",
             Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
-            Self::Away => "Start its server, or check the network and `database` under [store]",
+            Self::Unreachable => {
+                "Start its server, or check the network and `database` under [store]"
+            }
             Self::Refused => {
                 "Check `database`, `password_file`, `ca` and `client_cert` under [store], and that the user owns the database"
             }

@@ -5,11 +5,11 @@
 //! storage backend.
 
 pub mod access;
-pub mod books;
 pub mod catalogue;
 mod copy;
 mod failure_cause;
 pub mod jobs;
+pub mod ledger_heads;
 pub mod model;
 pub mod notifications;
 pub mod presence;
@@ -21,23 +21,23 @@ mod store;
 pub mod studies;
 pub mod values;
 
-pub use access::former::Left;
-pub use books::StoredBook;
-pub use catalogue::{Offer, Offered, SignedCard};
-pub use copy::{BackupIndex, Copied, Destination};
+pub use access::revoked_members::OrphanedWork;
+pub use catalogue::{Offer, OfferedDataset, SignedCard};
+pub use copy::{BackupIndex, CopySummary, Destination};
 pub use failure_cause::FailureCause;
 pub use jobs::origins::{ModelExport, StoredWithdrawal};
 pub use jobs::outages::{Outage, OutageKind};
 pub use jobs::owners::{Ownership, Process};
-pub use jobs::queue::Queued;
+pub use jobs::queue::QueuedJob;
 pub use jobs::topics::{ListedJob, Topic};
+pub use ledger_heads::StoredLedgerHead;
 pub use model::{
     Agency, Certificate, CertificateRefusal, CertifiedState, Commit, Job, JobState, NewCertificate,
     Person, RevokedIdentities, StoreError, StoredSource, TokenRefusal, TrustedAuthorities,
 };
-pub use presence::Connected;
+pub use presence::ConnectedAgency;
 pub use projects::StoredProject;
-pub use records::occasions::{JobStanding, Occasion, UnnotedAnswer};
+pub use records::pending_events::{JobStateRow, PendingEvent, UnloggedAnswer};
 pub use sql::postgres::Server;
 pub use store::Store;
 pub use studies::{StoredAnswer, StoredStudy};

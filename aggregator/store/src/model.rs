@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::failure_cause::FailureCause;
 
 /// Valid certificates that one member may have at a time.
-pub const MAX_VALID: i64 = 16;
+pub const MAX_VALID_CERTIFICATES: i64 = 16;
 
 /// An agency's source statement for a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -155,7 +155,7 @@ pub struct CertifiedState<V = Vec<u8>> {
 /// values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Commit<V = Vec<u8>> {
-    /// Stored only while the job is in this term: see [`Store::claim`](crate::Store::claim).
+    /// Stored only while the job is in this term: see [`Store::claim_job`](crate::Store::claim_job).
     pub term: Option<i64>,
     /// New state and reason.
     pub state: Option<(JobState, String)>,
@@ -233,7 +233,7 @@ pub enum CertificateRefusal {
     /// The member has the maximum number of valid certificates.
     #[error(
         "this member has {} valid certificates already; wait until some have expired, or have them revoked",
-        MAX_VALID
+        MAX_VALID_CERTIFICATES
     )]
     TooMany,
 }
@@ -246,15 +246,15 @@ pub enum StoreError {
     UnknownJob(String),
     /// The member has no access any more.
     #[error("{0} no longer has access; nothing was changed")]
-    Gone(String),
+    MemberRevoked(String),
     /// An SQLite error.
-    #[error("state database: {0}. {advice}", advice = FailureCause::of(.0).advice())]
+    #[error("state database: {0}. {advice}", advice = FailureCause::from_sqlite(.0).advice())]
     Database(sqlx::Error),
     /// An SQLite error, with the database's directory.
     #[error(
         "state database in {folder}: {error}. {advice}",
         folder = folder.display(),
-        advice = FailureCause::of(error).advice()
+        advice = FailureCause::from_sqlite(error).advice()
     )]
     Folder {
         /// The directory of the database file.
@@ -276,7 +276,7 @@ pub enum StoreError {
     #[error(
         "{database}: {error}, and it is unknown whether the change was stored. Check that when the server is back"
     )]
-    AnswerLost {
+    CommitUnconfirmed {
         /// The database's display name.
         database: String,
         /// The server's or operating system's message.
@@ -323,7 +323,7 @@ pub enum StoreError {
     },
     /// The database is unsuitable for the operation.
     #[error("{database}: {problem}")]
-    Unfit {
+    Unsuitable {
         /// The database's display name.
         database: String,
         /// The problem and its remedy.
@@ -347,7 +347,9 @@ pub enum StoreError {
 impl From<sqlx::Error> for StoreError {
     fn from(error: sqlx::Error) -> Self {
         match error.as_database_error() {
-            Some(said) if said.is_unique_violation() => Self::Duplicate(error.to_string()),
+            Some(database_error) if database_error.is_unique_violation() => {
+                Self::Duplicate(error.to_string())
+            }
             _ => Self::Database(error),
         }
     }
@@ -364,18 +366,18 @@ impl StoreError {
     #[must_use]
     pub fn failure_cause(&self) -> FailureCause {
         match self {
-            Self::Database(error) | Self::Folder { error, .. } => FailureCause::of(error),
+            Self::Database(error) | Self::Folder { error, .. } => FailureCause::from_sqlite(error),
             Self::Server { cause, .. } | Self::Objects { cause, .. } => *cause,
             Self::BadObject { .. } => FailureCause::Failing,
-            Self::AnswerLost { .. } => FailureCause::Away,
+            Self::CommitUnconfirmed { .. } => FailureCause::Unreachable,
             Self::Migration(_) | Self::Unreadable(_) => FailureCause::Damaged,
-            Self::NoState(_) | Self::OtherFederation(_) | Self::Unfit { .. } => {
+            Self::NoState(_) | Self::OtherFederation(_) | Self::Unsuitable { .. } => {
                 FailureCause::Damaged
             }
             Self::UnknownJob(_)
             | Self::NotOwner(_)
             | Self::Duplicate(_)
-            | Self::Gone(_)
+            | Self::MemberRevoked(_)
             | Self::Corrupt(_) => FailureCause::Operation,
         }
     }

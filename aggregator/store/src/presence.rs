@@ -4,11 +4,11 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{each, query};
+use crate::sql::{map_rows, query};
 
 /// An agency with an open session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Connected {
+pub struct ConnectedAgency {
     /// The agency.
     pub agency: String,
     /// The session's start time, in Unix seconds.
@@ -23,7 +23,7 @@ impl Store {
     pub async fn change_connected(
         &self,
         process: &str,
-        came: &[Connected],
+        opened: &[ConnectedAgency],
         left: Option<&[String]>,
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin_rows().await?;
@@ -34,7 +34,7 @@ impl Store {
             let delete = query("DELETE FROM session WHERE agency = $1 AND process = $2");
             delete.bind(agency).bind(process).execute(&mut tx).await?;
         }
-        for Connected { agency, since, software } in came {
+        for ConnectedAgency { agency, since, software } in opened {
             let upsert = query(
                 "INSERT INTO session (agency, since, software, process) VALUES ($1, $2, $3, $4)
                  ON CONFLICT (agency) DO UPDATE SET since = excluded.since,
@@ -46,23 +46,30 @@ impl Store {
     }
 
     /// Returns the connected agencies by name. With PostgreSQL, only processes with a valid lease count.
-    pub async fn connected(&self) -> Result<Vec<Connected>, StoreError> {
-        Ok(self.connected_to().await?.into_iter().map(|(connected, _)| connected).collect())
+    pub async fn connected(&self) -> Result<Vec<ConnectedAgency>, StoreError> {
+        Ok(self
+            .connected_with_process()
+            .await?
+            .into_iter()
+            .map(|(connected, _)| connected)
+            .collect())
     }
 
     /// Returns the connected agencies with their processes.
-    pub async fn connected_to(&self) -> Result<Vec<(Connected, String)>, StoreError> {
-        let whose = match self.is_shared() {
+    pub async fn connected_with_process(
+        &self,
+    ) -> Result<Vec<(ConnectedAgency, String)>, StoreError> {
+        let process_condition = match self.is_shared() {
             true => format!("IN (SELECT name FROM process WHERE until > {})", self.pool.clock()),
             false => "= ''".to_owned(),
         };
         let select = format!(
-            "SELECT agency, since, software, process FROM session WHERE session.process {whose}
+            "SELECT agency, since, software, process FROM session WHERE session.process {process_condition}
              ORDER BY agency"
         );
         let rows = query(select).fetch_all(&self.pool).await?;
-        each(&rows, |(agency, since, software, process)| {
-            Ok((Connected { agency, since, software }, process))
+        map_rows(&rows, |(agency, since, software, process)| {
+            Ok((ConnectedAgency { agency, since, software }, process))
         })
     }
 }
@@ -75,7 +82,7 @@ mod tests {
     #[tokio::test]
     async fn a_process_changes_its_own_sessions_and_they_end_with_its_lease() {
         crate::testing::on_both(async |store| {
-            let of = |agency: &str| Connected {
+            let of = |agency: &str| ConnectedAgency {
                 agency: agency.to_owned(),
                 since: 5,
                 software: "0.1.0".to_owned(),
@@ -83,7 +90,7 @@ mod tests {
             let at = |process: &str, agency: &str| (of(agency), process.to_owned());
             let own = if store.is_shared() { "a" } else { "" };
             for name in ["a", "b"] {
-                store.join(&process(name), LONG).await.unwrap();
+                store.acquire_lease(&process(name), LONG).await.unwrap();
             }
             let both = [of("nasa"), of("nih")];
             store.change_connected(own, &[of("doe")], None).await.unwrap();
@@ -95,9 +102,12 @@ mod tests {
             // The agency connects to the second process before the first reports its disconnection.
             store.change_connected("b", &[of("nih")], Some(&[])).await.unwrap();
             store.change_connected("a", &[], Some(&["nih".to_owned()])).await.unwrap();
-            assert_eq!(store.connected_to().await.unwrap(), [at("a", "nasa"), at("b", "nih")]);
-            store.leave(&process("a")).await.unwrap();
-            assert_eq!(store.connected_to().await.unwrap(), [at("b", "nih")]);
+            assert_eq!(
+                store.connected_with_process().await.unwrap(),
+                [at("a", "nasa"), at("b", "nih")]
+            );
+            store.release_lease(&process("a")).await.unwrap();
+            assert_eq!(store.connected_with_process().await.unwrap(), [at("b", "nih")]);
         })
         .await;
     }

@@ -8,7 +8,7 @@ use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{Transaction, query, query_as, query_scalar};
 
-const ADD: &str =
+const INSERT_MEMBER: &str =
     "INSERT INTO project_member (project, member) VALUES ($1, $2) ON CONFLICT DO NOTHING";
 
 /// A project.
@@ -37,7 +37,7 @@ impl Store {
         let is_new =
             query(insert).bind(name).bind(text).execute(&mut tx).await?.rows_affected() > 0;
         for member in members.iter().filter(|_| is_new) {
-            query(ADD).bind(name).bind(member).execute(&mut tx).await?;
+            query(INSERT_MEMBER).bind(name).bind(member).execute(&mut tx).await?;
         }
         tx.commit().await?;
         Ok(is_new)
@@ -52,7 +52,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         let delete = "DELETE FROM project_member WHERE project = $1 AND member = $2";
-        for (statement, members) in [(ADD, add), (delete, remove)] {
+        for (statement, members) in [(INSERT_MEMBER, add), (delete, remove)] {
             for member in members {
                 query(statement).bind(project).bind(member).execute(&mut tx).await?;
             }
@@ -112,7 +112,10 @@ impl Store {
 }
 
 /// Removes a member from all projects, so that a later holder of the name inherits none.
-pub(crate) async fn leave_all(tx: &mut Transaction, member: &str) -> Result<(), StoreError> {
+pub(crate) async fn remove_from_all_projects(
+    tx: &mut Transaction,
+    member: &str,
+) -> Result<(), StoreError> {
     query("DELETE FROM project_member WHERE member = $1").bind(member).execute(tx).await?;
     Ok(())
 }

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{array, each, query, query_as};
+use crate::sql::{array, map_rows, query, query_as};
 
 /// Ends the study `$2` at the time `$1`, unless it has ended.
 pub(crate) const CLOSE_STUDY: &str =
@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Deletes studies that ended early, with their answers. The newest study is always kept.
-    pub async fn forget_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
+    pub async fn delete_ended_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
         let mut all = self.pool.begin().await?;
         for study in studies {
             for delete in [
@@ -91,7 +91,7 @@ impl Store {
     pub async fn studies(&self) -> Result<Vec<StoredStudy>, StoreError> {
         let select = "SELECT hash, text, submitter, at, ended_at FROM study ORDER BY at DESC, hash";
         let rows = query(select).fetch_all(&self.pool).await?;
-        each(&rows, |(hash, text, submitter, at, ended_at)| {
+        map_rows(&rows, |(hash, text, submitter, at, ended_at)| {
             Ok(StoredStudy { hash: array(hash, "study.hash")?, text, submitter, at, ended_at })
         })
     }
@@ -122,20 +122,20 @@ impl Store {
     pub async fn answers(&self, study: &[u8; 32]) -> Result<Vec<StoredAnswer>, StoreError> {
         let select = "SELECT agency, answer, until, at, message FROM study_answer WHERE study = $1 ORDER BY agency";
         let rows = query(select).bind(study).fetch_all(&self.pool).await?;
-        each(&rows, |(agency, answer, until, at, message)| {
+        map_rows(&rows, |(agency, answer, until, at, message)| {
             Ok(StoredAnswer { agency, answer, until, at, message })
         })
     }
 
     /// Returns one agency's answers with their study hashes.
-    pub async fn answers_of(
+    pub async fn agency_answers(
         &self,
         agency: &str,
     ) -> Result<Vec<([u8; 32], StoredAnswer)>, StoreError> {
         let select =
             "SELECT study, agency, answer, until, at, message FROM study_answer WHERE agency = $1";
         let rows = query(select).bind(agency).fetch_all(&self.pool).await?;
-        each(&rows, |(study, agency, answer, until, at, message)| {
+        map_rows(&rows, |(study, agency, answer, until, at, message)| {
             Ok((
                 array(study, "study_answer.study")?,
                 StoredAnswer { agency, answer, until, at, message },

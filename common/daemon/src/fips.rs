@@ -12,7 +12,8 @@ use anyhow::{Result, ensure};
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         let ours = env!("CARGO_PKG_VERSION");
-        module().map_or_else(|| ours.to_owned(), |module| format!("{ours} ({module}, FIPS mode)"))
+        module_name()
+            .map_or_else(|| ours.to_owned(), |module| format!("{ours} ({module}, FIPS mode)"))
     });
     &VERSION
 }
@@ -21,8 +22,8 @@ pub fn version() -> &'static str {
 ///
 /// # Errors
 /// If FIPS mode is required and this program is not in it.
-pub fn admit(required: bool) -> Result<()> {
-    let module = module();
+pub fn check_requirement(required: bool) -> Result<()> {
+    let module = module_name();
     ensure!(
         module.is_some() || !required,
         "the settings say `require_fips = true`, and this program has no FIPS module: install the package that \
@@ -44,7 +45,7 @@ pub(crate) fn check_build() -> Result<()> {
 
 fn check(built_for_fips: bool) -> Result<()> {
     ensure!(
-        !built_for_fips || module().is_some(),
+        !built_for_fips || module_name().is_some(),
         "this program was built for FIPS mode, and its cryptographic module or its TLS is not in that mode: make it \
          again with `cargo xtask package --fips`"
     );
@@ -53,7 +54,7 @@ fn check(built_for_fips: bool) -> Result<()> {
 
 /// Returns the module's name if it is in FIPS mode and both TLS providers offer only approved algorithms: the
 /// federation's provider, and the default one used by database, mail and HTTP clients.
-fn module() -> Option<String> {
+fn module_name() -> Option<String> {
     let is_on = aws_lc_rs::try_fips_mode().is_ok()
         && tributary_transport::pki::tls::provider().fips()
         && rustls::crypto::aws_lc_rs::default_provider().fips();
@@ -67,8 +68,8 @@ mod tests {
     #[test]
     fn without_the_module_nothing_claims_it_and_what_needs_it_is_refused() {
         assert_eq!(version(), env!("CARGO_PKG_VERSION"));
-        assert!(admit(false).is_ok() && check(false).is_ok());
-        assert!(admit(true).unwrap_err().to_string().contains("require_fips"));
+        assert!(check_requirement(false).is_ok() && check(false).is_ok());
+        assert!(check_requirement(true).unwrap_err().to_string().contains("require_fips"));
         assert!(check(true).unwrap_err().to_string().contains("built for FIPS mode"));
     }
 }

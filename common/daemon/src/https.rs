@@ -16,17 +16,17 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::AgentScope;
 use url::Url;
 
-use crate::machine::is_this_machine;
+use crate::machine::is_loopback_host;
 
 /// Maximum size of a response body, in bytes.
-const ANSWER_BYTES: u64 = 1 << 20;
+const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 
 /// A blocking HTTP client.
 #[derive(Debug, Clone)]
 pub struct Client(ureq::Agent);
 
 /// An HTTP response with any status. The body may contain a secret.
-pub struct Answer {
+pub struct HttpResponse {
     /// The status.
     pub status: u16,
     /// The body.
@@ -37,16 +37,17 @@ pub struct Answer {
 ///
 /// # Errors
 /// Describes the form that the URL must have.
-pub fn safe_address(text: &str) -> Result<Url, String> {
-    let url =
-        Url::parse(text).map_err(|error| format!("{error}; an address must begin with https://"))?;
+pub fn parse_secure_url(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text)
+        .map_err(|error| format!("{error}; an address must begin with https://"))?;
     if !url.username().is_empty() || url.password().is_some() || url.fragment().is_some() {
         return Err("an address without a user, a password or `#`".to_owned());
     }
     match url.scheme() {
         "https" => Ok(url),
-        "http" if url.host_str().is_some_and(is_this_machine) => Ok(url),
-        _ => Err("https, since an eavesdropper on an unencrypted connection could also sign in".to_owned()),
+        "http" if url.host_str().is_some_and(is_loopback_host) => Ok(url),
+        _ => Err("https, since an eavesdropper on an unencrypted connection could also sign in"
+            .to_owned()),
     }
 }
 
@@ -56,29 +57,32 @@ pub fn safe_address(text: &str) -> Result<Url, String> {
 /// If that file cannot be used.
 pub fn tls_settings(authorities: Option<&Path>) -> Result<TlsConfig, String> {
     let mut trusted = rustls_native_certs::load_native_certs().certs;
-    trusted.extend(authorities.map(certificates).transpose()?.unwrap_or_default());
-    Ok(trusting(&trusted, tls::provider()))
+    trusted.extend(authorities.map(read_certificates).transpose()?.unwrap_or_default());
+    Ok(tls_config_with_roots(&trusted, tls::provider()))
 }
 
 /// Returns the base configuration of a daemon's HTTP clients: no status is an error, redirects are not followed, and
 /// the proxy variables apply to all but loopback hosts. `timeout` covers the whole request.
-pub fn settings(patience: Duration) -> ConfigBuilder<AgentScope> {
+pub fn base_agent_config(timeout: Duration) -> ConfigBuilder<AgentScope> {
     ProxyRouter::new(ProxyVariables::from_env(), Loopback::Direct)
         .agent_config()
         .user_agent(concat!("tributary/", env!("CARGO_PKG_VERSION")))
         .http_status_as_error(false)
-        .timeout_global(Some(patience))
+        .timeout_global(Some(timeout))
 }
 
 /// Returns a TLS configuration that trusts only the given certificate authorities.
-pub(crate) fn trusting(trusted: &[CertificateDer<'_>], provider: Arc<CryptoProvider>) -> TlsConfig {
+pub(crate) fn tls_config_with_roots(
+    trusted: &[CertificateDer<'_>],
+    provider: Arc<CryptoProvider>,
+) -> TlsConfig {
     let trusted: Vec<_> = trusted.iter().map(|one| Certificate::from_der(one).to_owned()).collect();
     let builder = TlsConfig::builder().root_certs(RootCerts::Specific(Arc::new(trusted)));
     builder.unversioned_rustls_crypto_provider(provider).build()
 }
 
 /// Reads the certificates in a PEM file.
-pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(crate) fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let pem = tributary_files::read_text(file).map_err(|error| error.to_string())?;
     certificate::from_pem(&pem).map_err(|fault| format!("{}: {fault}", file.display()))
 }
@@ -89,8 +93,8 @@ impl Client {
     ///
     /// # Errors
     /// If that file cannot be used.
-    pub fn new(authorities: Option<&Path>, patience: Duration) -> Result<Self, String> {
-        let agent = settings(patience)
+    pub fn new(authorities: Option<&Path>, timeout: Duration) -> Result<Self, String> {
+        let agent = base_agent_config(timeout)
             .tls_config(tls_settings(authorities)?)
             .accept("application/json")
             // Do not pool connections: requests are rare, and would fail on a connection that the server has closed.
@@ -103,16 +107,16 @@ impl Client {
     ///
     /// # Errors
     /// If no complete response arrives.
-    pub fn get(&self, url: &Url) -> Result<Answer, String> {
-        read(self.0.get(url.as_str()).call())
+    pub fn get(&self, url: &Url) -> Result<HttpResponse, String> {
+        read_response(self.0.get(url.as_str()).call())
     }
 
     /// Like [`Self::get`], with the header `Authorization`.
     ///
     /// # Errors
     /// If no complete response arrives.
-    pub fn get_authorized(&self, url: &Url, authorization: &str) -> Result<Answer, String> {
-        read(self.0.get(url.as_str()).header("authorization", authorization).call())
+    pub fn get_authorized(&self, url: &Url, authorization: &str) -> Result<HttpResponse, String> {
+        read_response(self.0.get(url.as_str()).header("authorization", authorization).call())
     }
 
     /// Posts a form, with an optional `Authorization` header.
@@ -124,20 +128,22 @@ impl Client {
         url: &Url,
         form: &[(&str, &str)],
         authorization: Option<&str>,
-    ) -> Result<Answer, String> {
+    ) -> Result<HttpResponse, String> {
         let mut request = self.0.post(url.as_str());
         if let Some(value) = authorization {
             request = request.header("authorization", value);
         }
-        read(request.send_form(form.iter().copied()))
+        read_response(request.send_form(form.iter().copied()))
     }
 }
 
-fn read(response: Result<http::Response<ureq::Body>, ureq::Error>) -> Result<Answer, String> {
+fn read_response(
+    response: Result<http::Response<ureq::Body>, ureq::Error>,
+) -> Result<HttpResponse, String> {
     let response = response.map_err(|error| error.to_string())?;
     let status = response.status().as_u16();
-    let body = response.into_body().into_with_config().limit(ANSWER_BYTES).read_to_vec();
-    Ok(Answer { status, body: body.map_err(|error| error.to_string())? })
+    let body = response.into_body().into_with_config().limit(MAX_RESPONSE_BYTES).read_to_vec();
+    Ok(HttpResponse { status, body: body.map_err(|error| error.to_string())? })
 }
 
 #[cfg(test)]
@@ -152,12 +158,12 @@ mod tests {
     #[test]
     fn secrets_go_by_tls_or_stay_on_this_machine() {
         for good in ["https://a.example/b?c=d", "http://localhost:1", "http://[::1]:1/"] {
-            safe_address(good).unwrap();
+            parse_secure_url(good).unwrap();
         }
         for bad in
             ["a.example", "http://localhost.example", "https://u:p@a.example", "javascript:1"]
         {
-            assert!(safe_address(bad).is_err(), "{bad}");
+            assert!(parse_secure_url(bad).is_err(), "{bad}");
         }
     }
 
@@ -170,17 +176,21 @@ mod tests {
         tributary_files::save(&key, own.signing_key.serialize_pem().as_bytes(), true).unwrap();
         let pages = Router::new()
             .route("/short", get(async || "hello"))
-            .route("/long", get(async || "a".repeat(ANSWER_BYTES as usize + 1)))
+            .route("/long", get(async || "a".repeat(MAX_RESPONSE_BYTES as usize + 1)))
             .route("/moved", get(async || Redirect::to("/short")))
             .route("/never", get(std::future::pending::<()>));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(web::serve(listener, Some(web::tls_of(&chain, &key).unwrap()), pages));
+        tokio::spawn(web::serve(
+            listener,
+            Some(web::load_tls_config(&chain, &key).unwrap()),
+            pages,
+        ));
         let asks = move || {
             let ask = |authorities: Option<&Path>, path: &str, millis| {
                 let client = Client::new(authorities, Duration::from_millis(millis)).unwrap();
                 let answer =
-                    client.get(&safe_address(&format!("https://{address}{path}")).unwrap());
+                    client.get(&parse_secure_url(&format!("https://{address}{path}")).unwrap());
                 answer.map(|answer| (answer.status, answer.body))
             };
             let own = Some(chain.as_path());

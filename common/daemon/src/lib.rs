@@ -3,19 +3,19 @@
 //!
 //! This crate is independent of jobs, rounds, budgets and peers. `tributary-transport` carries the protocol messages.
 
-pub mod apart;
+pub mod audit_check;
 pub mod data_dir;
 pub mod database;
+pub mod detached;
 pub mod doctor;
 pub mod fips;
-pub mod follow;
 pub mod https;
 pub mod keys;
 pub mod logs;
 pub mod machine;
 pub mod metrics;
-pub mod observe;
-pub mod own_record;
+pub mod monitoring;
+pub mod notifications;
 pub mod process;
 pub mod settings;
 pub mod sign_in;

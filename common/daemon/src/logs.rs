@@ -16,7 +16,8 @@ pub fn init_with_moved_modules(json: bool, moved: &[(&str, &str)]) {
         .ok()
         .and_then(|filter| EnvFilter::try_new(translate_filter(&filter, moved)).ok())
         .unwrap_or_else(|| EnvFilter::new("info"));
-    let colours = colours(std::io::stderr().is_terminal(), std::env::var_os("NO_COLOR").as_deref());
+    let colours =
+        use_colours(std::io::stderr().is_terminal(), std::env::var_os("NO_COLOR").as_deref());
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(colours)
@@ -54,7 +55,7 @@ fn translate_filter(filter: &str, moved: &[(&str, &str)]) -> String {
 }
 
 /// Whether to colour log lines: only on a terminal, and only if `NO_COLOR` is unset or empty.
-fn colours(terminal: bool, no_color: Option<&std::ffi::OsStr>) -> bool {
+fn use_colours(terminal: bool, no_color: Option<&std::ffi::OsStr>) -> bool {
     terminal && no_color.is_none_or(|value| value.is_empty())
 }
 
@@ -99,7 +100,7 @@ mod tests {
 
     #[test]
     fn only_a_terminal_gets_colours() {
-        assert!(colours(true, None) && colours(true, Some("".as_ref())));
-        assert!(!colours(false, None) && !colours(true, Some("1".as_ref())));
+        assert!(use_colours(true, None) && use_colours(true, Some("".as_ref())));
+        assert!(!use_colours(false, None) && !use_colours(true, Some("1".as_ref())));
     }
 }

@@ -12,7 +12,7 @@ pub fn host_name() -> String {
 
 /// Whether `host` is a loopback host, so that traffic to it cannot be intercepted on the network. An IPv6 address may
 /// be in brackets.
-pub fn is_this_machine(host: &str) -> bool {
+pub fn is_loopback_host(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }

@@ -15,30 +15,36 @@ impl MetricSet {
     }
 
     /// Creates and registers a metric that starts at zero.
-    pub fn made<M: Metric + Clone + Default>(&mut self, name: &str, text: &str) -> M {
-        let made = M::default();
-        self.0.register(name, text, made.clone());
-        made
+    pub fn register<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
+        let metric = M::default();
+        self.0.register(name, help, metric.clone());
+        metric
     }
 
     /// Creates and registers a metric in bytes that starts at zero.
-    pub fn bytes<M: Metric + Clone + Default>(&mut self, name: &str, text: &str) -> M {
-        self.with(name, Unit::Bytes, text, M::default())
+    pub fn register_bytes<M: Metric + Clone + Default>(&mut self, name: &str, help: &str) -> M {
+        self.register_with_unit(name, Unit::Bytes, help, M::default())
     }
 
     /// Creates and registers a histogram of durations in seconds.
-    pub fn timed(&mut self, name: &str, text: &str) -> Histogram {
-        self.with(name, Unit::Seconds, text, seconds())
+    pub fn register_duration(&mut self, name: &str, help: &str) -> Histogram {
+        self.register_with_unit(name, Unit::Seconds, help, duration_histogram())
     }
 
     /// Registers an existing metric. The unit is appended to its name.
-    pub fn with<M: Metric + Clone>(&mut self, name: &str, unit: Unit, text: &str, made: M) -> M {
-        self.0.register_with_unit(name, text, unit, made.clone());
-        made
+    pub fn register_with_unit<M: Metric + Clone>(
+        &mut self,
+        name: &str,
+        unit: Unit,
+        help: &str,
+        metric: M,
+    ) -> M {
+        self.0.register_with_unit(name, help, unit, metric.clone());
+        metric
     }
 
     /// Encodes all metrics in the OpenMetrics text format.
-    pub fn text(&self) -> String {
+    pub fn encode_text(&self) -> String {
         let mut out = String::new();
         match encode(&mut out, &self.0) {
             Ok(()) => out,
@@ -49,11 +55,11 @@ impl MetricSet {
 }
 
 /// Creates a histogram of durations, with buckets from 10 ms to about three hours.
-pub fn seconds() -> Histogram {
+pub fn duration_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.01, 4.0, 11))
 }
 
 /// Converts a byte count to a gauge value. An unknown count becomes 0.
-pub fn gauge(bytes: Option<u64>) -> i64 {
+pub fn bytes_gauge_value(bytes: Option<u64>) -> i64 {
     i64::try_from(bytes.unwrap_or(0)).unwrap_or(i64::MAX)
 }

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use tokio::runtime::Builder;
-use tributary_process::told;
+use tributary_process::format_error_chain;
 
 /// Runs a command on a new runtime, and prints any error with its chain of causes.
 pub fn run<E: AsRef<dyn Error + Send + Sync>>(
@@ -25,7 +25,7 @@ pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     match runtime.block_on(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tributary_process::eprintln_hint!("error: {}", told(error.as_ref()));
+            tributary_process::eprintln_hint!("error: {}", format_error_chain(error.as_ref()));
             ExitCode::FAILURE
         }
     }

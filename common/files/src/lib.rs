@@ -83,9 +83,9 @@ pub fn save(path: &Path, content: &[u8], secret: bool) -> Result<(), FileError> 
 /// From the file system.
 pub fn replace(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()> {
     /// Makes this process's temporary file names unique.
-    static MADE: AtomicU64 = AtomicU64::new(0);
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let name = path.file_name().ok_or_else(|| io::Error::other("not a file name"))?;
-    let number = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
+    let number = (std::process::id(), NEXT_ID.fetch_add(1, Ordering::Relaxed));
     let pending = path.with_file_name(format!(".{}.{}-{}.tmp", name.display(), number.0, number.1));
     let written = create_new(&pending, mode.unwrap_or(0o666))
         .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
@@ -133,10 +133,10 @@ pub fn recover(folder: &Path, group: &str, names: &[&str]) -> Result<(), FileErr
         let path = folder.join(name);
         let pending = with_suffix(&path, PENDING);
         // Another process may be recovering the same change concurrently.
-        if_there(fs::rename(&pending, &path)).map_err(|e| io_error(&path, &e))?;
+        if_exists(fs::rename(&pending, &path)).map_err(|e| io_error(&path, &e))?;
     }
     sync(folder)?;
-    if_there(fs::remove_file(&marker)).map_err(|e| io_error(&marker, &e))?;
+    if_exists(fs::remove_file(&marker)).map_err(|e| io_error(&marker, &e))?;
     sync(folder)
 }
 
@@ -161,10 +161,10 @@ pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
 ///
 /// # Errors
 /// Passes on every other error.
-pub fn if_there<T>(done: io::Result<T>) -> io::Result<Option<T>> {
-    match done {
+pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        done => done.map(Some),
+        result => result.map(Some),
     }
 }
 
@@ -188,7 +188,7 @@ fn write_synced(path: &Path, content: &[u8], secret: bool) -> Result<(), FileErr
 fn create(path: &Path, secret: bool) -> Result<File, FileError> {
     let error = |e: io::Error| io_error(path, &e);
     // A leftover file may have a different mode, and `create_new` does not follow symbolic links.
-    if_there(fs::remove_file(path)).map_err(error)?;
+    if_exists(fs::remove_file(path)).map_err(error)?;
     create_new(path, if secret { 0o600 } else { 0o644 }).map_err(error)
 }
 

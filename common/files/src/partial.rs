@@ -12,7 +12,7 @@ pub struct PartialFile {
     path: PathBuf,
     pending: PathBuf,
     file: File,
-    whole: bool,
+    is_finished: bool,
 }
 
 impl PartialFile {
@@ -23,7 +23,7 @@ impl PartialFile {
     pub fn begin(path: &Path) -> Result<Self, FileError> {
         let pending = with_suffix(path, PENDING);
         let file = create(&pending, false)?;
-        Ok(Self { path: path.to_owned(), pending, file, whole: false })
+        Ok(Self { path: path.to_owned(), pending, file, is_finished: false })
     }
 
     /// Appends a piece.
@@ -41,14 +41,14 @@ impl PartialFile {
     pub fn finish(mut self) -> Result<(), FileError> {
         self.file.sync_all().map_err(|e| io_error(&self.pending, &e))?;
         rename(&self.pending, &self.path)?;
-        self.whole = true;
+        self.is_finished = true;
         sync(self.path.parent().unwrap_or(Path::new(".")))
     }
 }
 
 impl Drop for PartialFile {
     fn drop(&mut self) {
-        if !self.whole {
+        if !self.is_finished {
             // If removal fails, the next attempt replaces the leftover file.
             let _ = fs::remove_file(&self.pending);
         }

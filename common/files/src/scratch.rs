@@ -50,8 +50,8 @@ impl ScratchFolder {
     }
 
     fn create(&self) -> io::Result<File> {
-        static MADE: AtomicU64 = AtomicU64::new(0);
-        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         let path = self.folder.join(format!(".scratch.{}-{number}.tmp", std::process::id()));
         let file = crate::create_new(&path, 0o600)?;
         fs::remove_file(&path)?;
@@ -61,15 +61,15 @@ impl ScratchFolder {
 
 impl ScratchFile {
     /// Reports the file's first error and closes the idle files, since the disk may be full.
-    fn watch<T>(&mut self, done: io::Result<T>) -> io::Result<T> {
-        if let Err(error) = &done
+    fn track_error<T>(&mut self, result: io::Result<T>) -> io::Result<T> {
+        if let Err(error) = &result
             && error.kind() != io::ErrorKind::Interrupted
             && !std::mem::replace(&mut self.failed, true)
         {
             (self.report)(error);
             self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
         }
-        done
+        result
     }
 }
 
@@ -83,15 +83,15 @@ impl Drop for ScratchFile {
 
 impl Read for ScratchFile {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let done = self.file.read(into);
-        self.watch(done)
+        let result = self.file.read(into);
+        self.track_error(result)
     }
 }
 
 impl Write for ScratchFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let done = self.file.write(bytes);
-        self.watch(done)
+        let result = self.file.write(bytes);
+        self.track_error(result)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -101,8 +101,8 @@ impl Write for ScratchFile {
 
 impl Seek for ScratchFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        let done = self.file.seek(to);
-        self.watch(done)
+        let result = self.file.seek(to);
+        self.track_error(result)
     }
 }
 

@@ -18,10 +18,10 @@ use super::{FileError, io_error};
 /// Any [`FileError`].
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, FileError> {
     let file = File::open(path).map_err(|e| io_error(path, &e))?;
-    let about = file.metadata().map_err(|e| io_error(path, &e))?;
-    refuse_exposed(path, &about)?;
+    let metadata = file.metadata().map_err(|e| io_error(path, &e))?;
+    refuse_exposed(path, &metadata)?;
     // Preallocate, because reallocation would leave copies of the secret in memory.
-    let length = usize::try_from(about.len()).unwrap_or(0);
+    let length = usize::try_from(metadata.len()).unwrap_or(0);
     let mut bytes = Zeroizing::new(Vec::with_capacity(length + 1));
     io::Read::read_to_end(&mut &file, &mut bytes).map_err(|e| io_error(path, &e))?;
     let text = std::str::from_utf8(&bytes);
@@ -30,10 +30,10 @@ pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, FileError> {
 }
 
 #[cfg(unix)]
-fn refuse_exposed(path: &Path, about: &Metadata) -> Result<(), FileError> {
+fn refuse_exposed(path: &Path, metadata: &Metadata) -> Result<(), FileError> {
     use std::os::unix::fs::MetadataExt;
-    let mode = about.mode() & 0o777;
-    let for_group = mode & 0o037 == 0 && is_ours(about.uid(), about.gid());
+    let mode = metadata.mode() & 0o777;
+    let for_group = mode & 0o037 == 0 && has_trusted_owner(metadata.uid(), metadata.gid());
     if mode & 0o077 == 0 || for_group {
         return Ok(());
     }
@@ -48,7 +48,7 @@ fn refuse_exposed(_path: &Path, _about: &Metadata) -> Result<(), FileError> {
 /// Whether a file belongs to root or this process's user, and to root's group or one of this process's groups. Returns
 /// `false` if the process's IDs cannot be read.
 #[cfg(unix)]
-fn is_ours(user: u32, group: u32) -> bool {
+fn has_trusted_owner(user: u32, group: u32) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let numbers = |name: &str| -> Vec<u32> {
         let line = status.lines().find_map(|line| line.strip_prefix(name));

@@ -6,13 +6,13 @@ use crate::settings::cache_folder;
 use crate::{Model, is_complete};
 
 /// Returns a completely cached model at `revision`, or by default at the cached commit of `main`.
-pub(crate) fn cached(name: &str, revision: Option<&str>) -> Option<Model> {
-    let folder = of_model(name)?;
+pub(crate) fn cached_model(name: &str, revision: Option<&str>) -> Option<Model> {
+    let folder = model_folder(name)?;
     let main = || Some(std::fs::read_to_string(folder.join("refs/main")).ok()?.trim().to_owned());
     let revision = revision.map(str::to_owned).or_else(main)?;
     let folder = folder.join("snapshots").join(&revision);
     is_complete(&folder).then(|| Model {
-        licence: licence(&folder),
+        licence: read_licence(&folder),
         folder,
         revision: Some(revision),
     })
@@ -20,17 +20,17 @@ pub(crate) fn cached(name: &str, revision: Option<&str>) -> Option<Model> {
 
 /// Returns the path of a model's file at a commit, if it is cached.
 pub fn cached_file(name: &str, revision: &str, file: &str) -> Option<PathBuf> {
-    let path = of_model(name)?.join("snapshots").join(revision).join(file);
+    let path = model_folder(name)?.join("snapshots").join(revision).join(file);
     path.is_file().then_some(path)
 }
 
 /// Returns a model's directory in the cache.
-fn of_model(name: &str) -> Option<PathBuf> {
+fn model_folder(name: &str) -> Option<PathBuf> {
     Some(cache_folder()?.join(format!("models--{}", name.replace('/', "--"))))
 }
 
 /// Reads the licence from the model card's front matter.
-pub(crate) fn licence(folder: &Path) -> Option<String> {
+pub(crate) fn read_licence(folder: &Path) -> Option<String> {
     let card = std::fs::read_to_string(folder.join("README.md")).ok()?;
     let mut lines = card.lines().take(500);
     if lines.next()?.trim() != "---" {
@@ -51,7 +51,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let of = |text: &str| {
             std::fs::write(folder.path().join("README.md"), text).unwrap();
-            licence(folder.path())
+            read_licence(folder.path())
         };
         assert_eq!(of("---\nlanguage: en\nlicense: \"mit\"\n---\n# A\n").as_deref(), Some("mit"));
         assert_eq!(of("---\nlanguage: en\n---\nlicense: mit\n"), None);

@@ -10,12 +10,12 @@ use crate::http::{Failure, Http};
 use crate::incomplete::IncompleteFile;
 use crate::settings::Settings;
 use crate::{
-    CONFIG, HubError, INDEX, MAX_SETTINGS, Model, OPTIONAL_FILES, WEIGHTS, input_file, read_json,
-    weights,
+    CONFIG, HubError, INDEX, MAX_CONFIG_BYTES, Model, OPTIONAL_FILES, WEIGHTS, input_file,
+    read_json, weights,
 };
 
 /// Maximum size of a weights file, in bytes.
-const MAX_WEIGHTS: u64 = 1 << 40;
+const MAX_WEIGHTS_BYTES: u64 = 1 << 40;
 
 /// In a model's folder, records the commit that `main` was last; in a commit's folder, that all its files are there.
 const RECORD: &str = "last.json";
@@ -76,21 +76,21 @@ impl Client {
         (name, revision): (&str, Option<&str>),
         store: &Path,
         check: &dyn Fn(&Value) -> Result<(), String>,
-        tell: &mut dyn FnMut(&str),
+        on_progress: &mut dyn FnMut(&str),
     ) -> Result<Model, HubError> {
-        let kept = store.join(name.replace('/', "--"));
-        let last = recorded(&kept, &kept);
+        let model_dir = store.join(name.replace('/', "--"));
+        let last = recorded_download(&model_dir, &model_dir);
         if let Some(commit) = revision {
             let last = last.clone().filter(|last| last.revision.as_deref() == Some(commit));
-            if let Some(model) = recorded(&kept, &kept.join(commit)).or(last) {
+            if let Some(model) = recorded_download(&model_dir, &model_dir.join(commit)).or(last) {
                 return Ok(model);
             }
         }
-        let (commit, licence) = match self.describe(name, revision.unwrap_or("main"), tell) {
+        let (commit, licence) = match self.describe(name, revision.unwrap_or("main"), on_progress) {
             Err(error @ (HubError::Http { .. } | HubError::Offline { .. })) => {
                 let last = last.filter(|_| revision.is_none()).ok_or(error)?;
                 if !self.http.settings.is_offline {
-                    tell(&format!(
+                    on_progress(&format!(
                         "{} cannot be reached; using the last download",
                         self.endpoint()
                     ));
@@ -99,16 +99,20 @@ impl Client {
             }
             described => described?,
         };
-        let folder = kept.join(&commit);
+        let folder = model_dir.join(&commit);
         std::fs::create_dir_all(&folder).map_err(|e| HubError::file(&folder, e))?;
-        self.fetch((name, &commit, CONFIG), &folder.join(CONFIG), None, tell)?;
+        self.fetch((name, &commit, CONFIG), &folder.join(CONFIG), None, on_progress)?;
         // Returns whether the repository has the file. Access has been granted by now, and mirrors on object stores answer
         // 403 for a file that they lack.
-        let mut fetch_optional =
-            |file: &str| match self.fetch((name, &commit, file), &folder.join(file), None, tell) {
-                Err(HubError::Missing { .. } | HubError::Denied { .. }) => Ok(false),
-                other => other.map(|()| true),
-            };
+        let mut fetch_optional = |file: &str| match self.fetch(
+            (name, &commit, file),
+            &folder.join(file),
+            None,
+            on_progress,
+        ) {
+            Err(HubError::Missing { .. } | HubError::Denied { .. }) => Ok(false),
+            other => other.map(|()| true),
+        };
         let require = |is_there: bool, file: &str| {
             let url = self.file_url((name, &commit, file));
             if is_there { Ok(()) } else { Err(HubError::Missing { url }) }
@@ -127,8 +131,8 @@ impl Client {
             }
         }
         let record = json!({ "revision": commit, "licence": licence }).to_string();
-        for place in [&folder].into_iter().chain(revision.is_none().then_some(&kept)) {
-            let path = place.join(RECORD);
+        for record_dir in [&folder].into_iter().chain(revision.is_none().then_some(&model_dir)) {
+            let path = record_dir.join(RECORD);
             tributary_files::replace(&path, record.as_bytes(), None)
                 .map_err(|e| HubError::file(&path, e))?;
         }
@@ -140,30 +144,33 @@ impl Client {
         &self,
         name: &str,
         revision: &str,
-        tell: &mut dyn FnMut(&str),
+        on_progress: &mut dyn FnMut(&str),
     ) -> Result<(String, Option<String>), HubError> {
         let url = format!("{}/api/models/{name}/revision/{revision}", self.endpoint());
         if !self.http.settings.is_offline {
-            tell(&format!("asking {} for {name}", self.endpoint()));
+            on_progress(&format!("asking {} for {name}", self.endpoint()));
         }
         let invalid = |problem: String| HubError::Http { url: url.clone(), problem };
         let mut text = Vec::new();
-        self.with_retries(&url, &Cell::new(0), tell, &mut |_| {
+        self.with_retries(&url, &Cell::new(0), on_progress, &mut |_| {
             text.clear();
             let body = self.http.get(&url, 0)?;
-            while let Some(chunk) = body.next_chunk()?.filter(|_| text.len() as u64 <= MAX_SETTINGS)
+            while let Some(chunk) =
+                body.next_chunk()?.filter(|_| text.len() as u64 <= MAX_CONFIG_BYTES)
             {
                 text.extend(chunk);
             }
             Ok(())
         })?;
-        let about: Value = serde_json::from_slice(&text).map_err(|e| invalid(e.to_string()))?;
-        let commit = about.get("sha").and_then(Value::as_str).filter(|sha| crate::is_commit(sha));
+        let model_info: Value =
+            serde_json::from_slice(&text).map_err(|e| invalid(e.to_string()))?;
+        let commit =
+            model_info.get("sha").and_then(Value::as_str).filter(|sha| crate::is_commit(sha));
         let commit = commit.ok_or_else(|| invalid("the answer names no commit".to_owned()))?;
         if crate::is_commit(revision) && revision != commit {
             return Err(invalid(format!("the answer describes another commit, {commit}")));
         }
-        let licence = about.pointer("/cardData/license").and_then(Value::as_str);
+        let licence = model_info.pointer("/cardData/license").and_then(Value::as_str);
         Ok((commit.to_owned(), licence.map(str::to_owned)))
     }
 
@@ -177,14 +184,15 @@ impl Client {
         (name, revision, file): (&str, &str, &str),
         to: &Path,
         known: Option<(u64, &str)>,
-        tell: &mut dyn FnMut(&str),
+        on_progress: &mut dyn FnMut(&str),
     ) -> Result<(), HubError> {
         if known.is_none() && to.is_file() {
             return Ok(());
         }
         let url = self.file_url((name, revision, file));
-        let usual = if file.ends_with(".safetensors") { MAX_WEIGHTS } else { MAX_SETTINGS };
-        let expected = known.map_or((usual, None), |(bytes, sha256)| (bytes, Some(sha256)));
+        let default_limit =
+            if file.ends_with(".safetensors") { MAX_WEIGHTS_BYTES } else { MAX_CONFIG_BYTES };
+        let expected = known.map_or((default_limit, None), |(bytes, sha256)| (bytes, Some(sha256)));
         let local = |error| HubError::file(to, error);
         let mut out = IncompleteFile::open(to, expected).map_err(local)?;
         // Another process may have finished it while this one waited for the lock.
@@ -192,7 +200,7 @@ impl Client {
             return Ok(());
         }
         let furthest = Cell::new(out.length());
-        self.with_retries(&url, &furthest, tell, &mut |tell| {
+        self.with_retries(&url, &furthest, on_progress, &mut |on_progress| {
             let body = self.http.get(&url, out.length())?;
             if body.offset == 0 {
                 out.clear().map_err(local).map_err(Failure::Permanent)?;
@@ -202,7 +210,7 @@ impl Client {
                 out.append(&chunk).map_err(local).map_err(Failure::Permanent)?;
                 furthest.set(furthest.get().max(out.length()));
                 if out.length() / PROGRESS_STEP > before / PROGRESS_STEP {
-                    tell(&format!("fetching {file}: {} MB", out.length() / 1_000_000));
+                    on_progress(&format!("fetching {file}: {} MB", out.length() / 1_000_000));
                 }
             }
             match body.total.filter(|total| *total != out.length()) {
@@ -225,13 +233,13 @@ impl Client {
         &self,
         url: &str,
         furthest: &Cell<u64>,
-        tell: &mut dyn FnMut(&str),
+        on_progress: &mut dyn FnMut(&str),
         attempt: &mut Attempt<'_>,
     ) -> Result<(), HubError> {
         let mut retries = 0;
         loop {
             let before = furthest.get();
-            let (problem, requested) = match attempt(tell) {
+            let (problem, requested) = match attempt(on_progress) {
                 Ok(()) => return Ok(()),
                 Err(Failure::Permanent(error)) => return Err(error),
                 Err(Failure::Unreachable(problem)) if retries == 0 => {
@@ -251,7 +259,7 @@ impl Client {
                     format!("{problem}. Run the command again later; it resumes the download");
                 return Err(HubError::Http { url: url.to_owned(), problem });
             }
-            tell(&format!("{url}: {problem}; trying again in {} s", pause.as_secs()));
+            on_progress(&format!("{url}: {problem}; trying again in {} s", pause.as_secs()));
             std::thread::sleep(pause);
         }
     }
@@ -261,11 +269,11 @@ impl Client {
 type Attempt<'a> = dyn FnMut(&mut dyn FnMut(&str)) -> Result<(), Failure> + 'a;
 
 /// Returns the complete download under `model_dir` that the record in `record_dir` names.
-fn recorded(kept: &Path, place: &Path) -> Option<Model> {
-    let record = read_json(&place.join(RECORD)).ok()?;
+fn recorded_download(model_dir: &Path, record_dir: &Path) -> Option<Model> {
+    let record = read_json(&record_dir.join(RECORD)).ok()?;
     let text = |field: &str| record.get(field).and_then(Value::as_str).map(str::to_owned);
     let revision = text("revision")?;
-    let folder = kept.join(&revision);
+    let folder = model_dir.join(&revision);
     crate::is_complete(&folder).then(|| Model {
         folder,
         revision: Some(revision),

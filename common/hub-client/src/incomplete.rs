@@ -52,9 +52,7 @@ impl<'a> IncompleteFile<'a> {
     pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let (max_length, _) = self.expected;
         if self.length + bytes.len() as u64 > max_length {
-            return Err(
-                self.reject(format!("is longer than the limit of {max_length} bytes"))
-            );
+            return Err(self.reject(format!("is longer than the limit of {max_length} bytes")));
         }
         self.file.write_all(bytes)?;
         self.hash.update(bytes);

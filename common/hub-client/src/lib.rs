@@ -50,7 +50,7 @@ pub const PREPROCESSOR_CONFIG: &str = "preprocessor_config.json";
 const OPTIONAL_FILES: [&str; 3] = [TOKENIZER_CONFIG, CHAT_TEMPLATE, GENERATION_CONFIG];
 
 /// Maximum size of a configuration file, in bytes.
-const MAX_SETTINGS: u64 = 64 << 20;
+const MAX_CONFIG_BYTES: u64 = 64 << 20;
 
 /// An error in locating or downloading a model.
 #[derive(Debug, thiserror::Error)]
@@ -138,17 +138,17 @@ pub fn find(
     (name, revision): (&str, Option<&str>),
     store: &Path,
     check: &dyn Fn(&Value) -> Result<(), String>,
-    tell: &mut dyn FnMut(&str),
+    on_progress: &mut dyn FnMut(&str),
 ) -> Result<Model, HubError> {
     let folder = Path::new(name);
     if folder.is_dir() {
         return Ok(Model {
             folder: folder.to_owned(),
             revision: None,
-            licence: cache::licence(folder),
+            licence: cache::read_licence(folder),
         });
     }
-    if !is_name(name) {
+    if !is_model_name(name) {
         return Err(HubError::Name(name.to_owned()));
     }
     if let Some(revision) = revision.filter(|revision| !is_commit(revision)) {
@@ -157,14 +157,14 @@ pub fn find(
             format!("{revision:?} is not a commit of 40 hex digits"),
         ));
     }
-    let Some(mut model) = cache::cached(name, revision) else {
-        return Client::from_env()?.download((name, revision), store, check, tell);
+    let Some(mut model) = cache::cached_model(name, revision) else {
+        return Client::from_env()?.download((name, revision), store, check, on_progress);
     };
     // `from_pretrained` does not download the model card. A pinned job names its licence already.
     if let (None, None, Some(commit)) = (&model.licence, revision, &model.revision) {
-        match Client::from_env().and_then(|client| client.describe(name, commit, tell)) {
+        match Client::from_env().and_then(|client| client.describe(name, commit, on_progress)) {
             Ok((_, licence)) => model.licence = licence,
-            Err(_) => tell(&format!(
+            Err(_) => on_progress(&format!(
                 "the licence of {name} is unknown, because the hub could not be queried"
             )),
         }
@@ -178,9 +178,9 @@ fn is_commit(text: &str) -> bool {
 
 /// Whether a folder has a model's settings, tokenizer and weights.
 fn is_complete(folder: &Path) -> bool {
-    let is_there = |file: &str| folder.join(file).is_file();
-    let has_weights = weights(folder).is_ok_and(|files| files.iter().all(|file| is_there(file)));
-    has_weights && read_json(&folder.join(CONFIG)).is_ok_and(|config| is_there(input_file(&config)))
+    let exists = |file: &str| folder.join(file).is_file();
+    let has_weights = weights(folder).is_ok_and(|files| files.iter().all(|file| exists(file)));
+    has_weights && read_json(&folder.join(CONFIG)).is_ok_and(|config| exists(input_file(&config)))
 }
 
 /// Returns the name of the file that defines a model's inputs: the tokenizer, amino acid vocabulary or image
@@ -197,7 +197,7 @@ pub fn input_file(config: &Value) -> &'static str {
 
 /// Whether `name` is a valid hub model name, `model` or `owner/model`. Each part starts and ends with a letter, digit
 /// or underscore.
-pub fn is_name(name: &str) -> bool {
+pub fn is_model_name(name: &str) -> bool {
     let is_part = |part: &str| {
         let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let ends = [part.chars().next(), part.chars().last()];
@@ -221,7 +221,7 @@ pub fn weights(folder: &Path) -> Result<Vec<String>, HubError> {
     }
     let index = folder.join(INDEX);
     match index.is_file() {
-        true => parts(&read_json(&index)?)
+        true => shard_names(&read_json(&index)?)
             .ok_or_else(|| HubError::file(&index, "names no files with weights")),
         false => Err(HubError::file(
             folder,
@@ -232,7 +232,7 @@ pub fn weights(folder: &Path) -> Result<Vec<String>, HubError> {
 }
 
 /// Returns the distinct shard names in an index.
-fn parts(index: &Value) -> Option<Vec<String>> {
+fn shard_names(index: &Value) -> Option<Vec<String>> {
     let map = index.get("weight_map")?.as_object()?;
     let names: std::collections::BTreeSet<&str> = map.values().filter_map(Value::as_str).collect();
     let is_plain = |name: &&str| name.ends_with(".safetensors") && !name.contains(['/', '\\']);
@@ -247,7 +247,7 @@ fn parts(index: &Value) -> Option<Vec<String>> {
 pub fn read_json(path: &Path) -> Result<Value, HubError> {
     let refuse = |problem: &dyn ToString| HubError::file(path, problem.to_string());
     let length = path.metadata().map_err(|e| refuse(&e))?.len();
-    if length > MAX_SETTINGS {
+    if length > MAX_CONFIG_BYTES {
         return Err(refuse(&"is too long for a configuration file"));
     }
     let text = std::fs::read(path).map_err(|e| refuse(&e))?;

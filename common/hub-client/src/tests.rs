@@ -208,11 +208,11 @@ fn offline_mode_and_a_pinned_commit_use_earlier_downloads_without_a_request() {
 fn names_are_those_of_the_hub_and_nothing_that_leads_elsewhere() {
     for name in ["gpt2", "distilbert/distilgpt2", "HuggingFaceTB/SmolLM2-135M-Instruct", "a/b_c.d"]
     {
-        assert!(is_name(name), "{name}");
+        assert!(is_model_name(name), "{name}");
     }
     for name in ["", "..", "../x", "a/b/c", "a/..", "a/b?x=1", "a b", "/etc", "a/", "-a/b", "a/b\n"]
     {
-        assert!(!is_name(name), "{name:?}");
+        assert!(!is_model_name(name), "{name:?}");
     }
 }
 

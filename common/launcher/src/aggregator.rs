@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::{Daemon, Process};
 
 /// Time limit for the aggregator to start accepting connections.
-const READY: Duration = Duration::from_secs(30);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An aggregator's data directory and listen address.
 #[derive(Debug)]
@@ -31,15 +31,21 @@ impl Deref for Aggregator {
 
 impl Aggregator {
     /// Initialises an aggregator in `parent_dir/aggregator`, on a free loopback port.
-    pub fn init(program: &Path, below: &Path, logs: &Path) -> Result<Self> {
-        let new = Self::at(program, below, logs, "aggregator")?;
+    pub fn init(program: &Path, parent_dir: &Path, logs: &Path) -> Result<Self> {
+        let new = Self::new_uninitialised(program, parent_dir, logs, "aggregator")?;
         new.call(&["init", "--listen", &new.address.to_string(), "--name", "demo"])?;
         Ok(new)
     }
 
     /// Describes an aggregator in `parent_dir/name` without initialising it.
-    pub(crate) fn at(program: &Path, below: &Path, logs: &Path, name: &str) -> Result<Self> {
-        let daemon = Daemon::new(&format!("the {name}"), program, below.join(name), logs, name);
+    pub(crate) fn new_uninitialised(
+        program: &Path,
+        parent_dir: &Path,
+        logs: &Path,
+        name: &str,
+    ) -> Result<Self> {
+        let daemon =
+            Daemon::new(&format!("the {name}"), program, parent_dir.join(name), logs, name);
         Ok(Self { daemon, address: free_address()? })
     }
 
@@ -60,18 +66,18 @@ impl Aggregator {
         let accepts = |_: &Process| {
             TcpStream::connect_timeout(&self.address, Duration::from_millis(200)).is_ok()
         };
-        process.wait_until(&what, READY, accepts)?;
+        process.wait_until(&what, STARTUP_TIMEOUT, accepts)?;
         Ok(process)
     }
 
     /// Creates a one-time enrolment token for an agency.
-    pub fn token(&self, agency: &str) -> Result<String> {
-        self.made(&["enrol", "token", "--agency", agency])
+    pub fn create_token(&self, agency: &str) -> Result<String> {
+        self.call_for_id(&["enrol", "token", "--agency", agency])
     }
 
     /// Submits a job file; returns the job's identifier.
     pub fn submit(&self, job: &Path) -> Result<String> {
-        self.made(&["job", "submit", &job.to_string_lossy()])
+        self.call_for_id(&["job", "submit", &job.to_string_lossy()])
     }
 
     /// Returns the output of `aggregator job status --json`.

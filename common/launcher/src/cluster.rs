@@ -12,7 +12,7 @@ use crate::aggregator::free_address;
 use crate::{Aggregator, Postgres};
 
 /// Time limit for a process to start or stop.
-const SOON: Duration = Duration::from_secs(30);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An initialised cluster. The caller starts its processes.
 #[derive(Debug)]
@@ -32,34 +32,41 @@ impl Cluster {
         program: &Path,
         (root, logs): (&Path, &Path),
         postgres: Postgres,
-        (count, further): (usize, &str),
+        (count, extra_settings): (usize, &str),
     ) -> Result<(Aggregator, Self)> {
         let database = postgres.new_database()?;
         let settings = |aggregator: &Aggregator, file: &Path| {
             let (listen, name) = (aggregator.address(), free_address()?.to_string());
             let text = format!(
                 "listen = \"{listen}\"\nhosts = [\"127.0.0.1\"]\n[cluster]\naddress = \"{name}\"\n\
-                 [store]\ndatabase = \"{database}\"\n{further}"
+                 [store]\ndatabase = \"{database}\"\n{extra_settings}"
             );
             fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
             anyhow::Ok(name)
         };
-        let (first, file) =
-            (Aggregator::at(program, root, logs, "aggregator")?, root.join("settings.toml"));
+        let (first, file) = (
+            Aggregator::new_uninitialised(program, root, logs, "aggregator")?,
+            root.join("settings.toml"),
+        );
         settings(&first, &file)?;
         first.call(&["init", "--settings", &file.to_string_lossy()])?;
         // The first start generates the release key, which all members must share.
         let mut process = first.serve()?;
         // The process records its start once it handles signals.
         let has_started = |record: String| record.contains("\"service-started\"");
-        process.wait_until("serve", SOON, |_| {
+        process.wait_until("serve", PROCESS_TIMEOUT, |_| {
             first.call(&["audit", "export"]).is_ok_and(has_started)
         })?;
         process.signal(Signal::SIGTERM)?;
-        process.expect_end(SOON)?;
+        process.expect_clean_exit(PROCESS_TIMEOUT)?;
         let (mut members, mut names) = (Vec::new(), Vec::new());
         for number in 1..=count {
-            let member = Aggregator::at(program, root, logs, &format!("aggregator-{number}"))?;
+            let member = Aggregator::new_uninitialised(
+                program,
+                root,
+                logs,
+                &format!("aggregator-{number}"),
+            )?;
             crate::call(
                 Command::new("cp").arg("-a").arg(first.dir()).arg(member.dir()),
                 &logs.join("copies.log"),

@@ -25,17 +25,23 @@ pub struct Daemon {
 
 impl Daemon {
     /// Creates a wrapper. In `logs`, the service writes to `{log_name}.log` and other commands to `{log_name}-cli.log`.
-    pub(crate) fn new(name: &str, program: &Path, dir: PathBuf, logs: &Path, short: &str) -> Self {
-        let log = logs.join(format!("{short}.log"));
+    pub(crate) fn new(
+        name: &str,
+        program: &Path,
+        dir: PathBuf,
+        logs: &Path,
+        log_name: &str,
+    ) -> Self {
+        let log = logs.join(format!("{log_name}.log"));
         let (name, program) = (name.to_owned(), program.to_owned());
         Self { name, program, option: "--data-dir", dir, log }
     }
 
     /// Returns a wrapper for the same program as a remote client, with an identity in `dir` instead of a data
     /// directory.
-    pub(crate) fn elsewhere(&self, name: &str, dir: PathBuf, short: &str) -> Self {
+    pub(crate) fn with_identity(&self, name: &str, dir: PathBuf, log_name: &str) -> Self {
         let (program, log) =
-            (self.program.clone(), self.log.with_file_name(format!("{short}.log")));
+            (self.program.clone(), self.log.with_file_name(format!("{log_name}.log")));
         Self { name: name.to_owned(), program, option: "--identity", dir, log }
     }
 
@@ -58,26 +64,26 @@ impl Daemon {
     /// # Errors
     /// If the command fails. The error includes the end of its log.
     pub fn call(&self, args: &[&str]) -> Result<String> {
-        self.logged(&mut self.command(args))
+        self.call_logged(&mut self.command(args))
     }
 
     /// Like [`Daemon::call`], but returns only the last non-empty line, where commands print the identifier, token or
     /// link that they created.
-    pub fn made(&self, args: &[&str]) -> Result<String> {
-        let said = self.call(args)?;
-        let line = said.lines().rev().map(str::trim).find(|line| !line.is_empty());
+    pub fn call_for_id(&self, args: &[&str]) -> Result<String> {
+        let output = self.call(args)?;
+        let line = output.lines().rev().map(str::trim).find(|line| !line.is_empty());
         line.map(str::to_owned).with_context(|| format!("`{}` names nothing", args.join(" ")))
     }
 
     /// Like [`Daemon::call`], but adds `--json` and parses the output.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
-        let said = self.call(&[args, &["--json"]].concat())?;
-        serde_json::from_str(&said).with_context(|| format!("invalid JSON: {}", said.trim()))
+        let output = self.call(&[args, &["--json"]].concat())?;
+        serde_json::from_str(&output).with_context(|| format!("invalid JSON: {}", output.trim()))
     }
 
     /// Runs the program without a data directory and returns its output.
-    pub(crate) fn say(&self, args: &[&str]) -> Result<String> {
-        self.logged(Command::new(&self.program).args(args))
+    pub(crate) fn call_without_dir(&self, args: &[&str]) -> Result<String> {
+        self.call_logged(Command::new(&self.program).args(args))
     }
 
     /// Starts a long-running command without waiting until it is ready.
@@ -86,19 +92,19 @@ impl Daemon {
     }
 
     /// Starts an additional long-running command with its own log.
-    pub(crate) fn start_beside(&self, what: &str, args: &[&str]) -> Result<Process> {
-        let log = self.beside(what);
+    pub(crate) fn start_auxiliary(&self, what: &str, args: &[&str]) -> Result<Process> {
+        let log = self.auxiliary_log_path(what);
         Process::spawn(&format!("the {what} of {}", self.name), &mut self.command(args), &log)
     }
 
     /// Returns the path of an additional log next to the daemon's.
-    fn beside(&self, what: &str) -> PathBuf {
-        let short = self.log.file_stem().unwrap_or_default().to_string_lossy();
-        self.log.with_file_name(format!("{short}-{what}.log"))
+    fn auxiliary_log_path(&self, what: &str) -> PathBuf {
+        let log_name = self.log.file_stem().unwrap_or_default().to_string_lossy();
+        self.log.with_file_name(format!("{log_name}-{what}.log"))
     }
 
-    fn logged(&self, command: &mut Command) -> Result<String> {
-        call(command, &self.beside("cli"))
+    fn call_logged(&self, command: &mut Command) -> Result<String> {
+        call(command, &self.auxiliary_log_path("cli"))
     }
 }
 
@@ -117,7 +123,7 @@ pub(crate) fn write_secret(path: &Path, text: &str) -> Result<()> {
 ///
 /// # Errors
 /// If a `from` text is missing, or the file cannot be read or written.
-pub fn edit(path: &Path, changes: &[(&str, &str)]) -> Result<()> {
+pub fn edit_config(path: &Path, changes: &[(&str, &str)]) -> Result<()> {
     let at = || format!("configuring {}", path.display());
     let mut text = fs::read_to_string(path).with_context(at)?;
     for (from, to) in changes {
@@ -136,10 +142,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("node.toml");
         fs::write(&path, "a = 1\nb = 2\n").unwrap();
-        let error = edit(&path, &[("a = 1", "a = 3"), ("c = ", "")]).unwrap_err().to_string();
+        let error =
+            edit_config(&path, &[("a = 1", "a = 3"), ("c = ", "")]).unwrap_err().to_string();
         assert!(error.contains("no \"c = \" to change"), "{error}");
         assert_eq!(fs::read_to_string(&path).unwrap(), "a = 1\nb = 2\n");
-        edit(&path, &[("a = 1", "a = 3"), ("b = 2", "b = 4")]).unwrap();
+        edit_config(&path, &[("a = 1", "a = 3"), ("b = 2", "b = 4")]).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "a = 3\nb = 4\n");
     }
 }

@@ -10,14 +10,14 @@ use anyhow::{Context, Result, anyhow};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::{Aggregator, Cluster, JobStatus, Node, Postgres, Process, edit};
+use crate::{Aggregator, Cluster, JobStatus, Node, Postgres, Process, edit_config};
 
 /// How long a process may take to end after SIGTERM.
-const GRACE: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Identifies a process of the federation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
+pub enum Participant {
     /// The single aggregator process.
     Aggregator,
     /// A member of an aggregator cluster, by index.
@@ -35,7 +35,7 @@ pub struct Federation {
     pub cluster: Option<Cluster>,
     /// The nodes, in the order in which they enrolled.
     pub nodes: Vec<Node>,
-    running: BTreeMap<Who, Process>,
+    running: BTreeMap<Participant, Process>,
     programs: PathBuf,
     root: PathBuf,
     logs: PathBuf,
@@ -43,8 +43,8 @@ pub struct Federation {
 }
 
 impl Federation {
-    /// Initialises an aggregator under `root`, applies `changes` with [`edit`], and starts it.
-    pub fn begin(
+    /// Initialises an aggregator under `root`, applies `changes` with [`edit_config`], and starts it.
+    pub fn launch(
         programs: &Path,
         root: &Path,
         logs: &Path,
@@ -53,8 +53,8 @@ impl Federation {
     ) -> Result<Self> {
         make_folders(root, logs)?;
         let aggregator = Aggregator::init(&programs.join("aggregator"), root, logs)?;
-        edit(&aggregator.dir().join("aggregator.toml"), changes)?;
-        let running = BTreeMap::from([(Who::Aggregator, aggregator.serve()?)]);
+        edit_config(&aggregator.dir().join("aggregator.toml"), changes)?;
+        let running = BTreeMap::from([(Participant::Aggregator, aggregator.serve()?)]);
         let [programs, root, logs] = [programs, root, logs].map(Path::to_owned);
         let (cluster, nodes) = (None, Vec::new());
         Ok(Self { aggregator, cluster, nodes, running, programs, root, logs, trainer })
@@ -65,13 +65,14 @@ impl Federation {
         programs: &Path,
         (root, logs): (&Path, &Path),
         postgres: Postgres,
-        how: (usize, &str),
+        cluster_settings: (usize, &str),
     ) -> Result<Self> {
         make_folders(root, logs)?;
         let program = programs.join("aggregator");
-        let (aggregator, cluster) = Cluster::init(&program, (root, logs), postgres, how)?;
+        let (aggregator, cluster) =
+            Cluster::init(&program, (root, logs), postgres, cluster_settings)?;
         let members = cluster.members.iter().enumerate();
-        let running = members.map(|(i, member)| Ok((Who::Member(i), member.serve()?)));
+        let running = members.map(|(i, member)| Ok((Participant::Member(i), member.serve()?)));
         let running = running.collect::<Result<_>>()?;
         let [programs, root, logs] = [programs, root, logs].map(Path::to_owned);
         let (cluster, nodes, trainer) = (Some(cluster), Vec::new(), "reference");
@@ -80,7 +81,7 @@ impl Federation {
 
     /// Enrols an agency's node; `set_up` gives it a policy and data.
     pub fn enrol(&mut self, agency: &str, set_up: impl FnOnce(&Node) -> Result<()>) -> Result<()> {
-        let node = self.enrolled(agency, set_up)?;
+        let node = self.create_enrolled_node(agency, set_up)?;
         self.nodes.push(node);
         Ok(())
     }
@@ -93,22 +94,26 @@ impl Federation {
     ) -> Result<()> {
         let (federation, set_up) = (&*self, &set_up);
         let nodes: Result<Vec<Node>> = thread::scope(|scope| {
-            let begun = agencies
+            let handles = agencies
                 .iter()
-                .map(|agency| scope.spawn(move || federation.enrolled(agency, set_up)));
+                .map(|agency| scope.spawn(move || federation.create_enrolled_node(agency, set_up)));
             // Spawn all threads before joining the first.
-            let begun: Vec<_> = begun.collect();
-            let ended = begun.into_iter().map(thread::ScopedJoinHandle::join);
+            let handles: Vec<_> = handles.collect();
+            let ended = handles.into_iter().map(thread::ScopedJoinHandle::join);
             ended.map(|node| node.map_err(|_| anyhow!("setting up a node panicked"))?).collect()
         });
         self.nodes.extend(nodes?);
         Ok(())
     }
 
-    fn enrolled(&self, agency: &str, set_up: impl FnOnce(&Node) -> Result<()>) -> Result<Node> {
+    fn create_enrolled_node(
+        &self,
+        agency: &str,
+        set_up: impl FnOnce(&Node) -> Result<()>,
+    ) -> Result<Node> {
         let program = self.programs.join("agency-node");
         let node = Node::new(agency, &program, &self.root.join("nodes"), &self.logs);
-        let token = self.aggregator.token(agency)?;
+        let token = self.aggregator.create_token(agency)?;
         // The agency's name determines which cluster member its node tries first.
         let urls = self.cluster.as_ref().map(|all| all.urls(agency.bytes().map(usize::from).sum()));
         node.enrol(&urls.unwrap_or_else(|| self.aggregator.url()), &token)
@@ -120,45 +125,47 @@ impl Federation {
     /// Lets every agency pin the keys of the others, and starts all nodes.
     pub fn serve_nodes(&mut self) -> Result<()> {
         Node::exchange_fingerprints(&self.nodes, &self.root.join("peers.txt"))?;
-        (0..self.nodes.len()).try_for_each(|i| self.start(Who::Node(i)))
+        (0..self.nodes.len()).try_for_each(|i| self.start(Participant::Node(i)))
     }
 
     /// Starts a process with its existing state, without waiting until it is ready.
-    pub fn start(&mut self, who: Who) -> Result<()> {
-        let process = match who {
-            Who::Aggregator => self.aggregator.start(&mut self.aggregator.command(&["serve"]))?,
-            Who::Member(i) => {
+    pub fn start(&mut self, participant: Participant) -> Result<()> {
+        let process = match participant {
+            Participant::Aggregator => {
+                self.aggregator.start(&mut self.aggregator.command(&["serve"]))?
+            }
+            Participant::Member(i) => {
                 let member = self.cluster.as_ref().and_then(|cluster| cluster.members.get(i));
                 let member = member.context("no such process")?;
                 member.start(&mut member.command(&["serve"]))?
             }
-            Who::Node(i) => {
+            Participant::Node(i) => {
                 let node = self.nodes.get(i).context("no such node")?;
                 node.start(&mut node.command(&["serve", "--trainer", self.trainer]))?
             }
         };
-        self.running.insert(who, process);
+        self.running.insert(participant, process);
         Ok(())
     }
 
     /// Kills a process without warning (SIGKILL); false if it is dead already.
-    pub fn kill(&mut self, who: Who) -> Result<bool> {
-        self.running.remove(&who).map_or(Ok(false), |process| process.kill().map(|()| true))
+    pub fn kill(&mut self, participant: Participant) -> Result<bool> {
+        self.running.remove(&participant).map_or(Ok(false), |process| process.kill().map(|()| true))
     }
 
     /// Suspends a process with SIGSTOP, or resumes it with SIGCONT.
-    pub fn freeze(&mut self, who: Who, is_frozen: bool) -> Result<()> {
-        let process = self.running.get_mut(&who).context("no such process runs")?;
+    pub fn freeze(&mut self, participant: Participant, is_frozen: bool) -> Result<()> {
+        let process = self.running.get_mut(&participant).context("no such process runs")?;
         process.signal(if is_frozen { Signal::SIGSTOP } else { Signal::SIGCONT })
     }
 
     /// Returns the process ID of a running participant.
-    pub fn id(&self, who: Who) -> Option<u32> {
-        self.running.get(&who).map(Process::id)
+    pub fn id(&self, participant: Participant) -> Option<u32> {
+        self.running.get(&participant).map(Process::id)
     }
 
     /// Returns the cluster member that owns a job.
-    pub fn owner(&self, job: &str) -> Result<Option<Who>> {
+    pub fn owner(&self, job: &str) -> Result<Option<Participant>> {
         let Some(cluster) = &self.cluster else { return Ok(None) };
         // The command fails while no member is serving.
         let Ok(status) = self.aggregator.json(&["status"]) else { return Ok(None) };
@@ -166,13 +173,13 @@ impl Federation {
         let has_it = |jobs: &Vec<Value>| jobs.iter().any(|id| id == job);
         let owner = processes.iter().find(|process| process["jobs"].as_array().is_some_and(has_it));
         let place = |owner: &Value| cluster.names.iter().position(|name| owner["name"] == **name);
-        Ok(owner.and_then(place).map(Who::Member))
+        Ok(owner.and_then(place).map(Participant::Member))
     }
 
     /// An agency's node.
-    pub fn node(&self, agency: &str) -> Result<Who> {
+    pub fn node(&self, agency: &str) -> Result<Participant> {
         let position = self.nodes.iter().position(|node| node.agency() == agency);
-        position.map(Who::Node).with_context(|| format!("no node of {agency}"))
+        position.map(Participant::Node).with_context(|| format!("no node of {agency}"))
     }
 
     /// Fails if any process has exited unexpectedly.
@@ -188,7 +195,7 @@ impl Federation {
 
     /// An error about the job, with the end of the aggregator's log.
     pub fn failure(&self, what: &str) -> anyhow::Error {
-        match self.running.get(&Who::Aggregator) {
+        match self.running.get(&Participant::Aggregator) {
             Some(process) => process.failure(what),
             None => anyhow!("the aggregator {what}"),
         }
@@ -196,11 +203,13 @@ impl Federation {
 
     /// Sends SIGTERM to all processes, the aggregator last, and requires exit code 0 from each.
     pub fn stop(&mut self) -> Result<()> {
-        let nodes = self.running.split_off(&Who::Node(0));
+        let nodes = self.running.split_off(&Participant::Node(0));
         for processes in [nodes, std::mem::take(&mut self.running)] {
             let mut processes: Vec<Process> = processes.into_values().collect();
             processes.iter_mut().try_for_each(|process| process.signal(Signal::SIGTERM))?;
-            processes.into_iter().try_for_each(|process| process.expect_end(GRACE))?;
+            processes
+                .into_iter()
+                .try_for_each(|process| process.expect_clean_exit(SHUTDOWN_TIMEOUT))?;
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ impl Job {
         let agencies: Vec<String> = agencies.into_iter().map(str::to_owned).collect();
         Self {
             name: "toy".into(),
-            min_survivors: least_survivors(agencies.len()),
+            min_survivors: min_allowed_survivors(agencies.len()),
             agencies,
             dataset: "toy".into(),
             rounds,
@@ -100,7 +100,7 @@ spare_attempts = 10
 
 /// Returns the lowest `min_survivors` allowed when the corrupt and dropout fractions are 0.2: the larger of a quorum
 /// and four fifths of the agencies.
-pub fn least_survivors(agencies: usize) -> usize {
+pub fn min_allowed_survivors(agencies: usize) -> usize {
     let corrupt = agencies.div_ceil(5);
     let quorum = (agencies + corrupt) / 2 + 1;
     quorum.max((agencies * 4).div_ceil(5))

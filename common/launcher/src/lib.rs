@@ -23,13 +23,13 @@ pub mod table;
 
 pub use aggregator::{Aggregator, free_address};
 pub use cluster::Cluster;
-pub use daemon::{Daemon, edit};
-pub use federation::{Federation, Who};
-pub use job::{Job, least_survivors};
+pub use daemon::{Daemon, edit_config};
+pub use federation::{Federation, Participant};
+pub use job::{Job, min_allowed_survivors};
 pub use node::Node;
 pub use person::Person;
 pub use postgres::Postgres;
-pub use process::{Process, Ran, call, run, running_below};
+pub use process::{CommandOutput, Process, call, processes_mentioning, run};
 pub use s3::S3;
 pub use showcase::Showcase;
 pub use status::{JobStatus, State};

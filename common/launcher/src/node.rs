@@ -9,10 +9,10 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use crate::daemon::write_secret;
-use crate::{Daemon, Process, edit};
+use crate::{Daemon, Process, edit_config};
 
 /// Time limit for the desk to start.
-const READY: Duration = Duration::from_secs(30);
+const DESK_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node, which may not be enrolled yet.
 #[derive(Debug)]
@@ -31,9 +31,9 @@ impl Deref for Node {
 
 impl Node {
     /// Describes a node with the data directory `parent_dir/agency`, without enrolling it.
-    pub fn new(agency: &str, program: &Path, below: &Path, logs: &Path) -> Self {
+    pub fn new(agency: &str, program: &Path, parent_dir: &Path, logs: &Path) -> Self {
         let (name, short) = (format!("the node of {agency}"), format!("node-{agency}"));
-        let daemon = Daemon::new(&name, program, below.join(agency), logs, &short);
+        let daemon = Daemon::new(&name, program, parent_dir.join(agency), logs, &short);
         Self { daemon, agency: agency.to_owned() }
     }
 
@@ -64,22 +64,22 @@ impl Node {
     }
 
     /// Shortens the delay between connection attempts.
-    pub fn hurry(&self) -> Result<()> {
+    pub fn shorten_backoff(&self) -> Result<()> {
         let short = ("max_backoff_seconds = 30", "max_backoff_seconds = 1");
-        edit(&self.dir().join("node.toml"), &[short])
+        edit_config(&self.dir().join("node.toml"), &[short])
     }
 
-    /// Writes the example policy with `changes` applied by [`edit`].
+    /// Writes the example policy with `changes` applied by [`edit_config`].
     pub fn write_policy(&self, changes: &[(&str, &str)]) -> Result<()> {
         let path = self.dir().join("policy.toml");
-        fs::write(&path, self.say(&["policy", "example"])?)
+        fs::write(&path, self.call_without_dir(&["policy", "example"])?)
             .with_context(|| format!("cannot write {}", path.display()))?;
-        edit(&path, changes)
+        edit_config(&path, changes)
     }
 
     /// Writes a policy for these datasets and `min_survivors` that has a very high yearly epsilon limit, requires no
     /// approval, and trusts the aggregator's roster.
-    pub fn allow(&self, datasets: &[&str], min_survivors: usize) -> Result<()> {
+    pub fn write_permissive_policy(&self, datasets: &[&str], min_survivors: usize) -> Result<()> {
         self.write_policy(&[
             ("datasets = [\"flights\"]", &format!("datasets = {datasets:?}")),
             ("min_survivors = 5", &format!("min_survivors = {min_survivors}")),
@@ -134,14 +134,14 @@ impl Node {
     /// Starts the data steward's desk, and returns the process and its one-time sign-in link.
     pub fn open_desk(&self) -> Result<(Process, String)> {
         let key = self.steward_key();
-        let mut desk = self.start_beside("desk", &["desk", "--no-open", "--key", &key])?;
+        let mut desk = self.start_auxiliary("desk", &["desk", "--no-open", "--key", &key])?;
         let link = |desk: &Process| {
             let log = desk.log();
             let link =
                 log.lines().find(|line| line.starts_with("http") && line.contains("/enter/"));
             link.map(str::to_owned)
         };
-        desk.wait_until("print its link", READY, |desk| link(desk).is_some())?;
+        desk.wait_until("print its link", DESK_STARTUP_TIMEOUT, |desk| link(desk).is_some())?;
         let link = link(&desk).context("the desk has printed no link")?;
         Ok((desk, link))
     }
@@ -156,7 +156,7 @@ impl Node {
     }
 
     /// Verifies the budget ledger and exports it, one entry per line.
-    pub fn book(&self) -> Result<String> {
+    pub fn export_budget_ledger(&self) -> Result<String> {
         self.call(&["budget", "verify"])?;
         self.call(&["budget", "export"])
     }

@@ -23,11 +23,16 @@ impl Deref for Person {
 
 impl Person {
     /// Enrols a user in a role with a one-time token, and stores the identity in `parent_dir/name`.
-    pub fn join(aggregator: &Aggregator, role: &str, name: &str, below: &Path) -> Result<Self> {
-        let token = aggregator.made(&["role", "token", "--role", role, "--name", name])?;
-        let who = format!("{role}/{name}");
-        let person = Self(aggregator.elsewhere(&who, below.join(name), name));
-        let path = below.join(format!("{name}.token"));
+    pub fn join(
+        aggregator: &Aggregator,
+        role: &str,
+        name: &str,
+        parent_dir: &Path,
+    ) -> Result<Self> {
+        let token = aggregator.call_for_id(&["role", "token", "--role", role, "--name", name])?;
+        let member = format!("{role}/{name}");
+        let person = Self(aggregator.with_identity(&member, parent_dir.join(name), name));
+        let path = parent_dir.join(format!("{name}.token"));
         write_secret(&path, &token)?;
         let file = path.to_string_lossy();
         person.call(&["connect", "--aggregator", &aggregator.url(), "--token-file", &file])?;

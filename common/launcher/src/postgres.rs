@@ -37,20 +37,22 @@ impl Postgres {
     /// As [`Postgres::start`].
     pub fn start_with(settings: &str) -> Result<Option<Self>> {
         let Some(programs) = programs() else {
-            return Self::missing("no PostgreSQL server programs (initdb, pg_ctl) on this machine");
+            return Self::skip_test(
+                "no PostgreSQL server programs (initdb, pg_ctl) on this machine",
+            );
         };
         // Use `/tmp`, because socket paths must be short and accessible to the server's user.
-        let folder = Path::new("/tmp").join(format!("tributary-postgres-{}", unique()));
+        let folder = Path::new("/tmp").join(format!("tributary-postgres-{}", unique_suffix()));
         fs::create_dir(&folder).with_context(|| format!("making {}", folder.display()))?;
         let server = Self { folder, programs };
         run(Command::new("chmod").arg("700").arg(&server.folder))?;
-        Self::hand_over(&server.folder)?;
+        Self::chown_to_server_user(&server.folder)?;
         server.initialise()?;
         let (file, socket) = (server.path("data/postgresql.conf"), server.folder.display());
         let own =
             format!("unix_socket_directories = '{socket}'\nlisten_addresses = ''\nfsync = off");
         fs::write(&file, format!("{}\n{own}\n{settings}\n", fs::read_to_string(&file)?))?;
-        server.go_on()?;
+        server.resume()?;
         Ok(Some(server))
     }
 
@@ -74,7 +76,7 @@ impl Postgres {
     ///
     /// # Errors
     /// If `TRIBUTARY_REQUIRE_POSTGRES` is set.
-    pub fn missing<T>(what: &str) -> Result<Option<T>> {
+    pub fn skip_test<T>(what: &str) -> Result<Option<T>> {
         ensure!(std::env::var_os("TRIBUTARY_REQUIRE_POSTGRES").is_none(), "{what}");
         println!("skipped: {what}");
         Ok(None)
@@ -126,7 +128,7 @@ impl Postgres {
     ///
     /// # Errors
     /// If it does not start. The error includes the end of its log.
-    pub fn go_on(&self) -> Result<()> {
+    pub fn resume(&self) -> Result<()> {
         let log = self.path("log");
         let started = run(self.control().arg("-l").arg(&log).arg("start"));
         started.map(drop).with_context(|| log_tail(&log, 10))
@@ -147,7 +149,7 @@ impl Postgres {
     }
 
     /// Builds a command that runs as the server's user, because PostgreSQL refuses to run as root.
-    pub fn as_its_user(program: &Path) -> Command {
+    pub fn command_as_server_user(program: &Path) -> Command {
         let mut command = Command::new(if is_root() { Path::new("setpriv") } else { program });
         if is_root() {
             command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups"]).arg(program);
@@ -160,7 +162,7 @@ impl Postgres {
     ///
     /// # Errors
     /// If there is no such user.
-    pub fn hand_over(path: &Path) -> Result<()> {
+    pub fn chown_to_server_user(path: &Path) -> Result<()> {
         if is_root() {
             run(Command::new("chown").arg("postgres").arg(path))?;
         }
@@ -173,25 +175,25 @@ impl Postgres {
         let copy = |from: &Path, to: &Path| run(Command::new("cp").arg("-a").arg(from).arg(to));
         let version = run(self.program("initdb").arg("--version"))?;
         let name = version.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        let (data, kept) = (self.path("data"), std::env::current_exe()?.with_file_name(name));
-        if kept.is_dir() {
-            copy(&kept, &data)?;
+        let (data, template) = (self.path("data"), std::env::current_exe()?.with_file_name(name));
+        if template.is_dir() {
+            copy(&template, &data)?;
             return Ok(());
         }
-        let how =
+        let options =
             ["-A", "trust", "-U", "owner", "-E", "UTF8", "--locale=C", "--wal-segsize=1", "-N"];
-        run(self.program("initdb").args(how).arg("-D").arg(&data))?;
+        run(self.program("initdb").args(options).arg("-D").arg(&data))?;
         // Cache it atomically. Failure is harmless: another test may have been first, or the directory may be
         // read-only.
-        let partial = kept.with_extension(unique());
-        if copy(&data, &partial).is_err() || fs::rename(&partial, &kept).is_err() {
+        let partial = template.with_extension(unique_suffix());
+        if copy(&data, &partial).is_err() || fs::rename(&partial, &template).is_err() {
             let _ = fs::remove_dir_all(&partial);
         }
         Ok(())
     }
 
     fn program(&self, name: &str) -> Command {
-        Self::as_its_user(&self.programs.join(name))
+        Self::command_as_server_user(&self.programs.join(name))
     }
 
     fn control(&self) -> Command {
@@ -209,7 +211,7 @@ impl Drop for Postgres {
     }
 }
 
-fn unique() -> String {
+fn unique_suffix() -> String {
     let nanos = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos();
     format!("{}-{}-{nanos}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
@@ -217,8 +219,8 @@ fn unique() -> String {
 /// Runs a command and returns its standard output.
 fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| describe(command))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{}: {}: {said}", describe(command), output.status);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}: {}: {stderr}", describe(command), output.status);
     Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
 }
 

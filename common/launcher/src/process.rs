@@ -16,10 +16,10 @@ use crate::command::{describe, log_tail};
 use crate::interrupt;
 
 /// Number of log lines included in an error.
-const SHOWN: usize = 15;
+const LOG_TAIL_LINES: usize = 15;
 
 /// Polling intervals when waiting for an exit and for a condition, respectively.
-const PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(20)];
+const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(20)];
 
 /// A running process.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct Process {
     child: Child,
     log: PathBuf,
     /// Length of the log when the process started.
-    from: u64,
+    log_offset: u64,
 }
 
 impl Process {
@@ -44,7 +44,7 @@ impl Process {
             let file = OpenOptions::new().create(true).append(true).open(log)?;
             Ok((file.metadata()?.len(), file.try_clone()?, file))
         };
-        let (from, second, file) =
+        let (log_offset, second, file) =
             open().with_context(|| format!("cannot write {}", log.display()))?;
         // Ctrl-C reaches the whole process group. A separate group lets this program stop its children in order.
         if interrupt::is_installed() {
@@ -53,7 +53,7 @@ impl Process {
         command.stdin(Stdio::null()).stdout(out.unwrap_or_else(|| second.into())).stderr(file);
         let child =
             command.spawn().with_context(|| format!("cannot start `{}`", describe(command)))?;
-        Ok(Self { name: name.to_owned(), child, log: log.to_owned(), from })
+        Ok(Self { name: name.to_owned(), child, log: log.to_owned(), log_offset })
     }
 
     /// Returns the process ID.
@@ -64,12 +64,12 @@ impl Process {
     /// Returns the log output since the process started.
     pub fn log(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
-        let own = bytes.get(self.from as usize..).unwrap_or_default();
+        let own = bytes.get(self.log_offset as usize..).unwrap_or_default();
         String::from_utf8_lossy(own).into_owned()
     }
 
     /// Returns the exit status, or `None` if the process is running.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         // `try_wait` does not fail, because no other code reaps this child.
         self.child.try_wait().unwrap_or_default()
     }
@@ -79,7 +79,7 @@ impl Process {
     /// # Errors
     /// If it has exited. The error includes the end of its log.
     pub fn expect_running(&mut self) -> Result<()> {
-        match self.ended() {
+        match self.exit_status() {
             None => Ok(()),
             Some(status) => Err(self.failure(&format!("ended too early ({status})"))),
         }
@@ -92,31 +92,31 @@ impl Process {
     pub fn wait_until(
         &mut self,
         what: &str,
-        within: Duration,
-        is_so: impl Fn(&Self) -> bool,
+        timeout: Duration,
+        condition: impl Fn(&Self) -> bool,
     ) -> Result<()> {
         let start = Instant::now();
-        while !is_so(self) {
+        while !condition(self) {
             self.expect_running()?;
-            if start.elapsed() >= within {
-                return Err(self.failure(&format!("does not {what} after {} s", within.as_secs())));
+            if start.elapsed() >= timeout {
+                return Err(self.failure(&format!("does not {what} after {} s", timeout.as_secs())));
             }
-            interrupt::sleep(PAUSES[1])?;
+            interrupt::sleep(POLL_INTERVALS[1])?;
         }
         Ok(())
     }
 
     /// Waits for the process to exit.
-    pub fn wait(&mut self, within: Duration) -> Result<ExitStatus> {
+    pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus> {
         let start = Instant::now();
         loop {
-            if let Some(status) = self.ended() {
+            if let Some(status) = self.exit_status() {
                 return Ok(status);
             }
-            if start.elapsed() >= within {
-                return Err(self.failure(&format!("did not end within {} s", within.as_secs())));
+            if start.elapsed() >= timeout {
+                return Err(self.failure(&format!("did not end within {} s", timeout.as_secs())));
             }
-            interrupt::sleep(PAUSES[0])?;
+            interrupt::sleep(POLL_INTERVALS[0])?;
         }
     }
 
@@ -141,8 +141,8 @@ impl Process {
     ///
     /// # Errors
     /// If the timeout expires or the exit code is not 0.
-    pub fn expect_end(mut self, within: Duration) -> Result<()> {
-        let status = self.wait(within)?;
+    pub fn expect_clean_exit(mut self, timeout: Duration) -> Result<()> {
+        let status = self.wait(timeout)?;
         if status.success() {
             return Ok(());
         }
@@ -151,7 +151,7 @@ impl Process {
 
     /// Builds an error that names the process and includes the end of its log.
     pub fn failure(&self, what: &str) -> anyhow::Error {
-        anyhow!("{} {what}. The end of its log, {}", self.name, log_tail(&self.log, SHOWN))
+        anyhow!("{} {what}. The end of its log, {}", self.name, log_tail(&self.log, LOG_TAIL_LINES))
     }
 }
 
@@ -165,7 +165,7 @@ impl Drop for Process {
 
 /// The exit status and output of a finished command.
 #[derive(Debug)]
-pub struct Ran {
+pub struct CommandOutput {
     /// The exit status.
     pub status: ExitStatus,
     /// Standard output.
@@ -179,17 +179,17 @@ pub struct Ran {
 ///
 /// # Errors
 /// If it cannot start, or does not end in time.
-pub fn run(command: &mut Command, log: &Path, within: Duration) -> Result<Ran> {
+pub fn run(command: &mut Command, log: &Path, timeout: Duration) -> Result<CommandOutput> {
     let mut process = Process::start(&describe(command), command, log, Some(Stdio::piped()))?;
     let mut pipe = process.child.stdout.take().context("no pipe to the command")?;
     let reader = thread::spawn(move || {
         let mut bytes = Vec::new();
         pipe.read_to_end(&mut bytes).map(|_| bytes)
     });
-    let status = process.wait(within)?;
+    let status = process.wait(timeout)?;
     let bytes = reader.join().map_err(|_| anyhow!("reading what a command writes failed"))??;
     let stdout = String::from_utf8_lossy(&bytes).into_owned();
-    Ok(Ran { status, stdout, stderr: process.log(), process })
+    Ok(CommandOutput { status, stdout, stderr: process.log(), process })
 }
 
 /// Runs a command without a timeout and returns its standard output. Standard error is appended to `log`.
@@ -197,16 +197,16 @@ pub fn run(command: &mut Command, log: &Path, within: Duration) -> Result<Ran> {
 /// # Errors
 /// If the command fails. The error includes the end of `log`.
 pub fn call(command: &mut Command, log: &Path) -> Result<String> {
-    let ran = run(command, log, Duration::MAX)?;
-    if ran.status.success() {
-        return Ok(ran.stdout);
+    let output = run(command, log, Duration::MAX)?;
+    if output.status.success() {
+        return Ok(output.stdout);
     }
-    Err(ran.process.failure(&format!("failed ({})", ran.status)))
+    Err(output.process.failure(&format!("failed ({})", output.status)))
 }
 
 /// Returns the command lines that mention `folder`, to detect leftover processes. The list is empty on systems other
 /// than Linux.
-pub fn running_below(folder: &Path) -> Vec<String> {
+pub fn processes_mentioning(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let lines = entries.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
     let lines = lines.map(|line| String::from_utf8_lossy(&line).replace('\0', " "));
@@ -217,7 +217,7 @@ pub fn running_below(folder: &Path) -> Vec<String> {
 mod tests {
     use super::*;
 
-    const SOON: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     fn shell(script: &str) -> Command {
         let mut command = Command::new("sh");
@@ -229,11 +229,11 @@ mod tests {
     fn on_term(log: &Path, action: &str) -> Process {
         let script = format!("trap '{action}' TERM; echo ready; while :; do sleep 0.02; done");
         let mut process = Process::spawn("child", &mut shell(&script), log).unwrap();
-        process.wait_until("say so", SOON, |process| process.log().contains("ready")).unwrap();
+        process.wait_until("say so", TIMEOUT, |process| process.log().contains("ready")).unwrap();
         process
     }
 
-    fn is_there(id: u32) -> bool {
+    fn process_exists(id: u32) -> bool {
         kill(Pid::from_raw(id as i32), None).is_ok()
     }
 
@@ -241,20 +241,20 @@ mod tests {
     fn a_process_ends_in_order_or_is_named_with_its_log() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
-        for (action, within, expected) in [
-            ("exit 0", SOON, None),
-            ("echo disk full; exit 7", SOON, Some("disk full")),
+        for (action, timeout, expected) in [
+            ("exit 0", TIMEOUT, None),
+            ("echo disk full; exit 7", TIMEOUT, Some("disk full")),
             ("", Duration::from_millis(200), Some("did not end")),
         ] {
             let mut process = on_term(&log, action);
             let id = process.id();
             process.signal(Signal::SIGTERM).unwrap();
-            let error = process.expect_end(within).err().map(|error| error.to_string());
+            let error = process.expect_clean_exit(timeout).err().map(|error| error.to_string());
             assert_eq!(error.is_some(), expected.is_some(), "{error:?}");
             let told =
                 |words: &str| error.is_some_and(|e| e.contains(words) && e.contains("child"));
             assert!(expected.is_none_or(told), "{expected:?}");
-            assert!(!is_there(id), "left behind");
+            assert!(!process_exists(id), "left behind");
         }
     }
 
@@ -265,9 +265,9 @@ mod tests {
         for way in ways {
             let process = on_term(&dir.path().join("log"), "");
             let id = process.id();
-            assert!(is_there(id));
+            assert!(process_exists(id));
             way(process);
-            assert!(!is_there(id));
+            assert!(!process_exists(id));
         }
     }
 
@@ -276,7 +276,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut command = shell("echo no certificate >&2; exit 2");
         let mut process = Process::spawn("child", &mut command, &dir.path().join("log")).unwrap();
-        let error = process.wait_until("listen", SOON, |_| false).unwrap_err().to_string();
+        let error = process.wait_until("listen", TIMEOUT, |_| false).unwrap_err().to_string();
         assert!(error.contains("ended too early") && error.contains("no certificate"), "{error}");
         assert!(process.kill().is_err(), "that was no kill");
     }
@@ -286,8 +286,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         assert_eq!(call(&mut shell("echo note >&2; echo token-1"), &log).unwrap(), "token-1\n");
-        let ran = run(&mut shell("echo port in use >&2; exit 1"), &log, SOON).unwrap();
-        assert_eq!((ran.status.code(), ran.stderr.as_str()), (Some(1), "port in use\n"));
+        let output = run(&mut shell("echo port in use >&2; exit 1"), &log, TIMEOUT).unwrap();
+        assert_eq!((output.status.code(), output.stderr.as_str()), (Some(1), "port in use\n"));
         let error = call(&mut shell("echo disk full >&2; exit 1"), &log).unwrap_err().to_string();
         assert!(error.contains("disk full") && error.contains("sh -c"), "{error}");
         let slow = run(&mut shell("exec sleep 600"), &log, Duration::from_millis(100));

@@ -16,7 +16,7 @@ use crate::Process;
 use crate::aggregator::free_address;
 
 /// The SeaweedFS components, each with an HTTP port and a gRPC port.
-const PARTS: [&str; 4] = ["s3", "filer", "master", "volume"];
+const COMPONENTS: [&str; 4] = ["s3", "filer", "master", "volume"];
 
 /// A running server.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl S3 {
 
     fn launch(program: &Path) -> Result<Self> {
         let mut free = BTreeSet::new();
-        while free.len() < 2 * PARTS.len() {
+        while free.len() < 2 * COMPONENTS.len() {
             free.insert(free_address()?.port());
         }
         let free = Vec::from_iter(free);
@@ -77,7 +77,7 @@ impl S3 {
              -s3 -s3.config=s3.json -s3.port.iceberg=0 -s3.localSocket=s3.sock"
                 .split_whitespace(),
         );
-        for (part, [http, grpc]) in PARTS.iter().zip(&server.ports) {
+        for (part, [http, grpc]) in COMPONENTS.iter().zip(&server.ports) {
             command.args([format!("-{part}.port={http}"), format!("-{part}.port.grpc={grpc}")]);
         }
         let mut process =
@@ -111,7 +111,7 @@ impl Drop for S3 {
         self.stop();
         // Cleanup is best effort. SeaweedFS has no option to relocate these sockets.
         let _ = fs::remove_dir_all(&self.folder);
-        for (part, [_, grpc]) in PARTS.iter().zip(&self.ports) {
+        for (part, [_, grpc]) in COMPONENTS.iter().zip(&self.ports) {
             let _ = fs::remove_file(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"));
         }
     }

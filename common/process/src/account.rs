@@ -2,14 +2,14 @@
 
 /// Describes the account that runs this process, for audit events. The login account comes first if it differs, as with
 /// `sudo`. Environment variables are not used, because any user can set them.
-pub fn operator() -> String {
+pub fn describe_account() -> String {
     #[cfg(unix)]
     {
         let name = |uid: u32| {
             let user = nix::unistd::User::from_uid(uid.into()).ok().flatten();
             user.map(|user| user.name)
         };
-        named(nix::unistd::geteuid().as_raw(), login_uid(), name)
+        format_account(nix::unistd::geteuid().as_raw(), login_uid(), name)
     }
     #[cfg(not(unix))]
     "unknown".to_owned()
@@ -17,7 +17,7 @@ pub fn operator() -> String {
 
 /// Returns the effective user ID.
 #[cfg(unix)]
-pub fn user() -> u32 {
+pub fn effective_uid() -> u32 {
     nix::unistd::geteuid().as_raw()
 }
 
@@ -30,15 +30,19 @@ fn login_uid() -> Option<u32> {
 }
 
 #[cfg(unix)]
-fn named(own: u32, login: Option<u32>, name: impl Fn(u32) -> Option<String>) -> String {
+fn format_account(
+    effective: u32,
+    login: Option<u32>,
+    name: impl Fn(u32) -> Option<String>,
+) -> String {
     let account = |uid: u32| {
         let name: String = name(uid).unwrap_or_else(|| "unknown".into()).chars().take(64).collect();
         let clean: String = name.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         format!("{clean} (uid {uid})")
     };
-    match login.filter(|login| *login != own) {
-        Some(login) => format!("{} as {}", account(login), account(own)),
-        None => account(own),
+    match login.filter(|login| *login != effective) {
+        Some(login) => format!("{} as {}", account(login), account(effective)),
+        None => account(effective),
     }
 }
 
@@ -50,11 +54,11 @@ mod tests {
     #[test]
     fn people_are_named_by_their_accounts_and_by_whom_they_have_become() {
         let name = |uid| ["root", "ada"].get(uid as usize).map(|name| (*name).to_owned());
-        assert_eq!(named(1, None, name), "ada (uid 1)");
-        assert_eq!(named(1, Some(1), name), "ada (uid 1)");
-        assert_eq!(named(0, Some(1), name), "ada (uid 1) as root (uid 0)");
-        assert_eq!(named(7, None, name), "unknown (uid 7)");
+        assert_eq!(format_account(1, None, name), "ada (uid 1)");
+        assert_eq!(format_account(1, Some(1), name), "ada (uid 1)");
+        assert_eq!(format_account(0, Some(1), name), "ada (uid 1) as root (uid 0)");
+        assert_eq!(format_account(7, None, name), "unknown (uid 7)");
         let uid = nix::unistd::geteuid();
-        assert!(operator().ends_with(&format!("(uid {uid})")), "{}", operator());
+        assert!(describe_account().ends_with(&format!("(uid {uid})")), "{}", describe_account());
     }
 }

@@ -9,13 +9,13 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// Time allowed for a browser to start and read its file.
-pub const STARTS: Duration = Duration::from_secs(10);
+pub const STARTUP_TIME: Duration = Duration::from_secs(10);
 
 /// Name of the redirect file. It is a non-hidden file in the home directory, because sandboxed browsers, such as
 /// Ubuntu's, can read no others.
 const PAGE: &str = "tributary-sign-in.html";
 
-/// A file that redirects to a link. It is deleted on drop, so keep it until the browser has read it ([`STARTS`]).
+/// A file that redirects to a link. It is deleted on drop, so keep it until the browser has read it ([`STARTUP_TIME`]).
 #[derive(Debug)]
 pub struct LinkPage(PathBuf);
 

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::panic::PanicHookInfo;
 
 /// Formats an error and its causes, omitting causes whose text already appears.
-pub fn told(error: &(dyn Error + Send + Sync)) -> String {
+pub fn format_error_chain(error: &(dyn Error + Send + Sync)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {

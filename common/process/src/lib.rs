@@ -11,8 +11,8 @@ mod memory;
 pub mod prompt;
 pub mod shell;
 
-pub use account::operator;
+pub use account::describe_account;
 #[cfg(unix)]
-pub use account::user;
-pub use exit::{exit_on_closed_pipe, told};
-pub use memory::{ALLOCATOR, keep_memory, peak_resident_bytes, resident_bytes};
+pub use account::effective_uid;
+pub use exit::{exit_on_closed_pipe, format_error_chain};
+pub use memory::{ALLOCATOR, peak_resident_bytes, reexec_with_allocator_settings, resident_bytes};

@@ -10,7 +10,7 @@ pub const ALLOCATOR: (&str, &str) = (
 
 /// Re-executes this program with [`ALLOCATOR`] set, because glibc reads it only at startup. Does nothing if the
 /// variable is already set or `exec` fails. Call it before starting any other work.
-pub fn keep_memory() {
+pub fn reexec_with_allocator_settings() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if std::env::var_os(ALLOCATOR.0).is_none()
         && let Ok(program) = std::env::current_exe()
@@ -28,16 +28,16 @@ pub fn keep_memory() {
 
 /// Returns the resident set size in bytes, or `None` if the system does not report it.
 pub fn resident_bytes() -> Option<u64> {
-    field("VmRSS:")
+    read_status_bytes("VmRSS:")
 }
 
 /// Returns the peak of [`resident_bytes`].
 pub fn peak_resident_bytes() -> Option<u64> {
-    field("VmHWM:")
+    read_status_bytes("VmHWM:")
 }
 
 /// Reads a field of `/proc/self/status` and converts it from kibibytes to bytes.
-fn field(name: &str) -> Option<u64> {
+fn read_status_bytes(name: &str) -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     let number: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;

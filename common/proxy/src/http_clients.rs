@@ -69,9 +69,9 @@ impl Middleware for ProxyRouter {
         next.handle(config.proxy(Some(proxy)).build()).map_err(|error| match error {
             // Errors with a typed cause, such as those of TLS, stay as they are.
             ureq::Error::Io(cause) if cause.get_ref().is_some() => cause.into(),
-            ureq::Error::Io(cause) => through(&address, cause.kind(), &cause),
+            ureq::Error::Io(cause) => error_with_proxy(&address, cause.kind(), &cause),
             ureq::Error::HostNotFound | ureq::Error::ConnectProxyFailed(_) => {
-                through(&address, io::ErrorKind::Other, &error)
+                error_with_proxy(&address, io::ErrorKind::Other, &error)
             }
             other => other,
         })
@@ -79,7 +79,7 @@ impl Middleware for ProxyRouter {
 }
 
 /// An error that names the proxy, whose part in a failure is easily overlooked.
-fn through(
+fn error_with_proxy(
     proxy: &ProxyAddress,
     kind: io::ErrorKind,
     error: &dyn std::error::Error,

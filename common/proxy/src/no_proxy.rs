@@ -16,10 +16,11 @@ impl NoProxy {
 
     /// Whether a host is reached directly at a port. An IPv6 address may be in brackets on both sides.
     pub fn exempts(&self, host: &str, port: Option<u16>) -> bool {
-        let host = bare(&host.to_ascii_lowercase());
+        let host = normalize_host(&host.to_ascii_lowercase());
         let matches = |entry: &str| {
-            let is_match = |name| covers(&bare(name), &host) || matches_wildcard(name, &host);
-            entry == "*" || at_port(entry, port).is_some_and(is_match)
+            let is_match =
+                |name| covers(&normalize_host(name), &host) || matches_wildcard(name, &host);
+            entry == "*" || strip_matching_port(entry, port).is_some_and(is_match)
         };
         !host.is_empty() && self.entries().any(matches)
     }
@@ -46,7 +47,7 @@ fn matches_wildcard(entry: &str, host: &str) -> bool {
 }
 
 /// Removes the port from an entry, or returns `None` if the entry is for a different port.
-fn at_port(entry: &str, port: Option<u16>) -> Option<&str> {
+fn strip_matching_port(entry: &str, port: Option<u16>) -> Option<&str> {
     match entry.rsplit_once(':') {
         // Colons in an unbracketed IPv6 address do not introduce a port.
         Some((name, only)) if !name.contains(':') || name.contains(']') => {
@@ -66,7 +67,7 @@ fn covers(entry: &str, host: &str) -> bool {
     host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-fn bare(name: &str) -> String {
+fn normalize_host(name: &str) -> String {
     name.trim_end_matches('.').replace(['[', ']'], "")
 }
 

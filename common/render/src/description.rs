@@ -7,10 +7,10 @@ use std::fmt;
 use std::ops::Range;
 
 use maud::{Markup, PreEscaped, Render, html};
-use tributary_value::terminal::{aligned, printable};
+use tributary_value::terminal::{align_columns, printable};
 
 use crate::table::{Column, scrolling, table};
-use crate::text::{Text, literal};
+use crate::text::{Text, escape_markdown};
 
 /// A heading and its content.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Table {
     /// The column headings.
     pub headings: Vec<String>,
     /// The columns that contain numbers. The others contain text.
-    pub numbers: Range<usize>,
+    pub numeric_columns: Range<usize>,
     /// The rows, each with at most one cell per heading.
     pub rows: Vec<Vec<Text>>,
 }
@@ -54,7 +54,7 @@ impl Section {
     /// Sets a line that identifies the subject, such as its name and state. A terminal shows it verbatim instead of the
     /// title.
     #[must_use]
-    pub fn about(self, subject: &str) -> Self {
+    pub fn with_subject(self, subject: &str) -> Self {
         Self { subject: printable(subject), ..self }
     }
 
@@ -75,15 +75,15 @@ impl Section {
 
     /// Adds a paragraph, unless it is empty.
     #[must_use]
-    pub fn say(self, text: impl Into<Text>) -> Self {
+    pub fn paragraph(self, text: impl Into<Text>) -> Self {
         let text = text.into();
         if text.is_empty() { self } else { self.with(Part::Sentence(text)) }
     }
 
     /// Adds one paragraph for each text.
     #[must_use]
-    pub fn say_all<T: Into<Text>>(self, texts: impl IntoIterator<Item = T>) -> Self {
-        texts.into_iter().fold(self, Self::say)
+    pub fn paragraphs<T: Into<Text>>(self, texts: impl IntoIterator<Item = T>) -> Self {
+        texts.into_iter().fold(self, Self::paragraph)
     }
 
     /// Adds a bulleted list, unless it is empty.
@@ -138,13 +138,13 @@ impl Section {
             Part::Drawing(..) => String::new(),
         });
         let subject = Some(&self.subject).filter(|subject| !subject.is_empty());
-        let parts = subject.map(|subject| literal(subject) + "\n").into_iter().chain(parts);
+        let parts = subject.map(|subject| escape_markdown(subject) + "\n").into_iter().chain(parts);
         format!("## {}\n{}", self.title, parts.map(|part| format!("\n{part}")).collect::<String>())
     }
 }
 
 /// Formats sections for a terminal, separated by blank lines.
-pub fn in_lines(sections: &[Section]) -> String {
+pub fn format_sections(sections: &[Section]) -> String {
     sections.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
 }
 
@@ -160,7 +160,7 @@ impl fmt::Display for Section {
                 Part::Facts(facts) => {
                     let row = |(word, text): &(String, Text)| vec![word.clone(), text.to_string()];
                     let rows: Vec<Vec<String>> = facts.iter().map(row).collect();
-                    aligned(&rows, |_| false)
+                    align_columns(&rows, |_| false)
                         .iter()
                         .try_for_each(|line| writeln!(f, "  {line}"))?;
                 }
@@ -205,21 +205,21 @@ impl Render for Section {
 
 impl Table {
     /// Creates an empty table of text columns.
-    pub fn of_words<H: Into<String>>(
+    pub fn new_text<H: Into<String>>(
         title: impl Into<String>,
         headings: impl IntoIterator<Item = H>,
     ) -> Self {
         let headings = headings.into_iter().map(|heading| printable(&heading.into())).collect();
-        Self { title: printable(&title.into()), headings, numbers: 0..0, rows: Vec::new() }
+        Self { title: printable(&title.into()), headings, numeric_columns: 0..0, rows: Vec::new() }
     }
 
     /// Creates an empty table with names in the first column and numbers in the others.
-    pub fn of_numbers<H: Into<String>>(
+    pub fn new_numeric<H: Into<String>>(
         title: impl Into<String>,
         headings: impl IntoIterator<Item = H>,
     ) -> Self {
-        let table = Self::of_words(title, headings);
-        Self { numbers: 1..table.headings.len(), ..table }
+        let table = Self::new_text(title, headings);
+        Self { numeric_columns: 1..table.headings.len(), ..table }
     }
 
     /// Sets the rows.
@@ -236,7 +236,7 @@ impl Table {
     pub fn lines(&self) -> Vec<String> {
         let rows = self.rows.iter().map(|row| row.iter().map(ToString::to_string).collect());
         let rows: Vec<Vec<String>> = std::iter::once(self.headings.clone()).chain(rows).collect();
-        aligned(&rows, |at| self.numbers.contains(&at))
+        align_columns(&rows, |at| self.numeric_columns.contains(&at))
     }
 
     /// Renders the table as Markdown.
@@ -258,9 +258,9 @@ impl Render for Table {
     fn render(&self) -> Markup {
         let headings = self.headings.iter().enumerate();
         let columns: Vec<Column<'_>> = headings
-            .map(|(at, heading)| match self.numbers.contains(&at) {
+            .map(|(at, heading)| match self.numeric_columns.contains(&at) {
                 true => Column::Number(heading),
-                false => Column::Words(heading),
+                false => Column::Text(heading),
             })
             .collect();
         let rows: Vec<Vec<Markup>> =
@@ -276,7 +276,9 @@ mod tests {
 
     #[test]
     fn a_subject_keeps_its_letters_in_every_drawing() {
-        let told = Section::new("Where it stands").about("toy_1  <done>\n").say_all(["a", "", "b"]);
+        let told = Section::new("Where it stands")
+            .with_subject("toy_1  <done>\n")
+            .paragraphs(["a", "", "b"]);
         assert_eq!(told.to_string(), "toy_1  <done> \n  a\n  b\n");
         assert_eq!(told.markdown(), "## Where it stands\n\ntoy\\_1  &lt;done> \n\na\n\nb\n");
         let page = told.render().into_string();
@@ -286,10 +288,10 @@ mod tests {
     #[test]
     fn what_is_told_once_is_drawn_three_times() {
         let row = |name: &str, epsilon: &str| vec![Text::from(name), Text::from(epsilon)];
-        let table = Table::of_numbers("Epsilon", ["against", "epsilon"]);
+        let table = Table::new_numeric("Epsilon", ["against", "epsilon"]);
         let told = Section::new("Who asks")
             .facts([("job", "a_b"), ("reason", ""), ("key", "<k>")])
-            .say(Text::marked("It is **not** known."))
+            .paragraph(Text::from_markdown("It is **not** known."))
             .list(["one", "two"])
             .warn(["Look."])
             .command("simulate verify")

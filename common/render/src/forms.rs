@@ -38,52 +38,52 @@ pub fn search(action: &str, fields: &Markup, button: &str) -> Markup {
 
 impl Field<'_> {
     /// Renders a single-line text input.
-    pub fn line(&self) -> Markup {
-        self.one_line(None)
+    pub fn text_input(&self) -> Markup {
+        self.render_input(None)
     }
 
     /// Renders a single-line text input with a length limit.
-    pub fn short_line(&self, most: usize) -> Markup {
-        self.one_line(Some(most))
+    pub fn limited_text_input(&self, max_chars: usize) -> Markup {
+        self.render_input(Some(max_chars))
     }
 
-    fn one_line(&self, most: Option<usize>) -> Markup {
-        self.around(&html! {
-            input type="text" id=(self.name) name=(self.name) value=(self.value) maxlength=[most]
-                aria-describedby=[self.described()];
+    fn render_input(&self, max_chars: Option<usize>) -> Markup {
+        self.with_label(&html! {
+            input type="text" id=(self.name) name=(self.name) value=(self.value) maxlength=[max_chars]
+                aria-describedby=[self.hint_id()];
         })
     }
 
     /// Renders a masked input with autocomplete disabled.
-    pub fn secret(&self) -> Markup {
-        self.around(&html! {
+    pub fn password_input(&self) -> Markup {
+        self.with_label(&html! {
             input type="password" id=(self.name) name=(self.name) autocomplete="off"
-                aria-describedby=[self.described()];
+                aria-describedby=[self.hint_id()];
         })
     }
 
     /// Renders a text area with `lines` rows.
-    pub fn lines(&self, lines: u32) -> Markup {
-        self.text(lines, None)
+    pub fn text_area(&self, lines: u32) -> Markup {
+        self.render_text_area(lines, None)
     }
 
     /// Renders a text area with a length limit, for input that is submitted in the URL.
-    pub fn short_lines(&self, lines: u32, most: u32) -> Markup {
-        self.text(lines, Some(most))
+    pub fn limited_text_area(&self, lines: u32, max_chars: u32) -> Markup {
+        self.render_text_area(lines, Some(max_chars))
     }
 
-    fn text(&self, lines: u32, most: Option<u32>) -> Markup {
+    fn render_text_area(&self, lines: u32, max_chars: Option<u32>) -> Markup {
         // The first line break after the tag is not a part of the text.
-        self.around(&html! {
-            textarea id=(self.name) name=(self.name) rows=(lines) maxlength=[most] spellcheck="false"
-                aria-describedby=[self.described()] { "\n" (self.value) }
+        self.with_label(&html! {
+            textarea id=(self.name) name=(self.name) rows=(lines) maxlength=[max_chars] spellcheck="false"
+                aria-describedby=[self.hint_id()] { "\n" (self.value) }
         })
     }
 
     /// Renders a drop-down list of `(value, label)` options.
-    pub fn choice(&self, choices: &[(&str, &str)]) -> Markup {
-        self.around(&html! {
-            select id=(self.name) name=(self.name) aria-describedby=[self.described()] {
+    pub fn select(&self, choices: &[(&str, &str)]) -> Markup {
+        self.with_label(&html! {
+            select id=(self.name) name=(self.name) aria-describedby=[self.hint_id()] {
                 @for (value, words) in choices {
                     option value=(value) selected[*value == self.value] { (words) }
                 }
@@ -91,18 +91,18 @@ impl Field<'_> {
         })
     }
 
-    fn around(&self, input: &Markup) -> Markup {
+    fn with_label(&self, input: &Markup) -> Markup {
         html! {
             div.field {
                 label for=(self.name) { (self.label) }
                 (input)
-                @if let Some(id) = self.described() { p.note id=(id) { (self.hint) } }
+                @if let Some(id) = self.hint_id() { p.note id=(id) { (self.hint) } }
             }
         }
     }
 
     /// Identifier of the hint, if there is one.
-    fn described(&self) -> Option<String> {
+    fn hint_id(&self) -> Option<String> {
         (!self.hint.is_empty()).then(|| format!("{}-hint", self.name))
     }
 }
@@ -117,12 +117,12 @@ mod tests {
             Field { name: "words", label: "Look <for>", hint: "All of them.", value: "\"><b>" };
         let choices = [("a", "First"), ("\"><b>", "Second")];
         for (input, kept) in [
-            (field.line(), true),
-            (field.short_line(99), true),
-            (field.lines(4), true),
-            (field.short_lines(4, 99), true),
-            (field.choice(&choices), true),
-            (field.secret(), false),
+            (field.text_input(), true),
+            (field.limited_text_input(99), true),
+            (field.text_area(4), true),
+            (field.limited_text_area(4, 99), true),
+            (field.select(&choices), true),
+            (field.password_input(), false),
         ] {
             let input = input.into_string();
             for part in [
@@ -136,15 +136,15 @@ mod tests {
             assert_eq!(input.contains("&quot;&gt;&lt;b&gt;"), kept, "{input}");
             assert!(!input.contains("<b>"), "{input}");
         }
-        assert!(field.choice(&choices).into_string().contains("selected>Second"));
-        for short in [field.short_lines(4, 99), field.short_line(99)] {
+        assert!(field.select(&choices).into_string().contains("selected>Second"));
+        for short in [field.limited_text_area(4, 99), field.limited_text_input(99)] {
             assert!(short.into_string().contains("maxlength=\"99\""));
         }
-        for long in [field.lines(4), field.line()] {
+        for long in [field.text_area(4), field.text_input()] {
             assert!(!long.into_string().contains("maxlength"));
         }
         let plain = Field { hint: "", ..field };
-        assert!(!plain.line().into_string().contains("hint"));
+        assert!(!plain.text_input().into_string().contains("hint"));
     }
 
     #[test]

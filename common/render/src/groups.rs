@@ -20,8 +20,8 @@ pub struct Bar<'a> {
 /// the metric.
 pub fn bars(id: &str, figure: &str, bars: &[Bar<'_>]) -> String {
     let mark = |bar: &Bar<'_>| Mark {
-        within: Some((bar.low, bar.high)),
-        interval: format!("between {:.3} and {:.3}", bar.low, bar.high),
+        bounds: Some((bar.low, bar.high)),
+        interval_label: format!("between {:.3} and {:.3}", bar.low, bar.high),
         ..Mark::new(bar.name, bar.value, 3)
     };
     let marks = bars.iter().map(mark).collect();

@@ -4,25 +4,25 @@
 //! Text is escaped when it becomes HTML. The pages contain no scripts and load only their stylesheet. This crate is
 //! independent of jobs, stores, connections and access control.
 
-mod boxes;
+pub mod budget_history;
 pub mod chart;
+mod choice_groups;
 mod description;
 pub mod forms;
-mod glance;
 pub mod groups;
-pub mod levels;
+mod indicators;
 mod page;
 pub mod rounds;
 pub mod svg;
 mod table;
 mod text;
 
-pub use boxes::{boxes, one_of};
-pub use description::{Section, Table, in_lines};
-pub use glance::{Step, Tile, Tone, badge, progress, steps, tiles};
+pub use choice_groups::{checkboxes, radio_buttons};
+pub use description::{Section, Table, format_sections};
+pub use indicators::{Step, Tile, Tone, badge, progress, steps, tiles};
 pub use page::{Page, Reload, STYLE_PATH, Visitor};
-pub use table::{Column, facts, scrolling, table, whole};
-pub use text::{Text, literal};
+pub use table::{Column, facts, nowrap, scrolling, table};
+pub use text::{Text, escape_markdown};
 
 /// The stylesheet of a standalone page, such as a report: colours, text, tables and charts.
 pub const STYLE: &str = include_str!("../style.css");

@@ -28,7 +28,7 @@ pub struct Visitor<'a> {
     /// The user's display name.
     pub name: &'a str,
     /// The action URL of the sign-out form.
-    pub leave: &'a str,
+    pub sign_out_url: &'a str,
     /// The session's CSRF token.
     pub token: &'a str,
 }
@@ -39,7 +39,7 @@ pub struct Reload<'a> {
     /// The reload interval.
     pub seconds: u32,
     /// URL of the same page without automatic reloading.
-    pub still: &'a str,
+    pub paused_url: &'a str,
 }
 
 impl Page<'_> {
@@ -68,7 +68,7 @@ impl Page<'_> {
                     a.skip href="#main" { "Skip to the content" }
                     header.site {
                         p.name { a href="/" { (self.site) } }
-                        (self.way_around())
+                        (self.navigation())
                         @if let Some(visitor) = &self.visitor { (visitor.render()) }
                     }
                     main id="main" {
@@ -77,7 +77,7 @@ impl Page<'_> {
                             p.note {
                                 "This page reloads every "
                                 @if reload.seconds == 1 { "second. " } @else { (reload.seconds) " seconds. " }
-                                a href=(reload.still) { "Stop reloading" }
+                                a href=(reload.paused_url) { "Stop reloading" }
                             }
                         }
                         (self.main)
@@ -88,7 +88,7 @@ impl Page<'_> {
         page.into_string()
     }
 
-    fn way_around(&self) -> Markup {
+    fn navigation(&self) -> Markup {
         html! {
             @if !self.sections.is_empty() {
                 nav aria-label="Sections" {
@@ -110,7 +110,7 @@ impl Page<'_> {
 impl Visitor<'_> {
     fn render(&self) -> Markup {
         html! {
-            form.visitor method="post" action=(self.leave) {
+            form.visitor method="post" action=(self.sign_out_url) {
                 span { "Signed in as " (self.name) }
                 input type="hidden" name="token" value=(self.token);
                 button type="submit" { "Sign out" }
@@ -130,8 +130,12 @@ mod tests {
             site: "Tributary",
             sections: &[("Jobs", "/jobs"), ("Catalogue", "/catalogue")],
             section: "/jobs",
-            visitor: Some(Visitor { name: "researcher/<ada>", leave: "/leave", token: "t\"k" }),
-            reload: Some(Reload { seconds: 10, still: "/jobs/a?reload=no&b" }),
+            visitor: Some(Visitor {
+                name: "researcher/<ada>",
+                sign_out_url: "/leave",
+                token: "t\"k",
+            }),
+            reload: Some(Reload { seconds: 10, paused_url: "/jobs/a?reload=no&b" }),
             main,
         };
         page.render()

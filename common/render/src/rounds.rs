@@ -3,11 +3,11 @@
 use crate::chart::{Chart, Mark};
 
 /// Approximate number of rounds plotted for a long job. A subset suffices because spending grows smoothly.
-const POINTS: usize = 200;
+const MAX_POINTS: usize = 200;
 
 /// The result of one evaluation, with its 95 % confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Reading {
+pub struct MetricPoint {
     /// Number of secure aggregation rounds up to and including the evaluation.
     pub round: u32,
     /// The metric's value.
@@ -22,30 +22,31 @@ pub struct Reading {
 
 /// An empty chart over rounds.
 pub fn chart(title: impl Into<String>) -> Chart {
-    Chart { is_numbered: true, ..Chart::new(title, "secure rounds") }
+    Chart { has_numeric_axis: true, ..Chart::new(title, "secure rounds") }
 }
 
 /// Creates the chart point for a value after `round` rounds.
-pub fn after(round: u32, value: f64) -> (f64, Mark) {
+pub fn point_after_round(round: u32, value: f64) -> (f64, Mark) {
     (f64::from(round), Mark::new(format!("after round {round}"), value, 3))
 }
 
 /// Charts the epsilon spent after each round, with the reservation as a reference line.
-pub fn spent(by_round: &[f64], reserved: f64) -> Chart {
-    let (every, last) = (by_round.len().div_ceil(POINTS).max(1), by_round.len());
+pub fn spent_chart(by_round: &[f64], reserved: f64) -> Chart {
+    let (every, last) = (by_round.len().div_ceil(MAX_POINTS).max(1), by_round.len());
     let is_drawn = |round: usize| round.is_multiple_of(every) || [1, last].contains(&round);
     let drawn = (1_u32..).zip(by_round).filter(|(round, _)| is_drawn(*round as usize));
     let mut chart = chart("Privacy spent by round");
-    chart.line("spent", drawn.map(|(round, spent)| after(round, *spent)));
-    Chart { levels: vec![Mark::new("reserved", reserved, 3)], ..chart }
+    chart.line("spent", drawn.map(|(round, spent)| point_after_round(round, *spent)));
+    Chart { reference_lines: vec![Mark::new("reserved", reserved, 3)], ..chart }
 }
 
 /// Charts the evaluation results with their confidence intervals.
-pub fn held_out(readings: &[Reading], measure: &str) -> Chart {
-    let point = |&Reading { round, value, low, high, released }: &Reading| {
-        let (at, mark) = after(round, value);
-        let mut mark = Mark { stands_out: released, ..mark.within("95 % interval", (low, high)) };
-        mark.interval += if released { ", released" } else { "" };
+pub fn held_out_chart(readings: &[MetricPoint], measure: &str) -> Chart {
+    let point = |&MetricPoint { round, value, low, high, released }: &MetricPoint| {
+        let (at, mark) = point_after_round(round, value);
+        let mut mark =
+            Mark { is_highlighted: released, ..mark.with_interval("95 % interval", (low, high)) };
+        mark.interval_label += if released { ", released" } else { "" };
         (at, mark)
     };
     let mut chart = chart(format!("Held-out {measure} by round"));
@@ -54,7 +55,7 @@ pub fn held_out(readings: &[Reading], measure: &str) -> Chart {
 }
 
 /// Formats a value with the larger distance to its interval's ends as a plus-or-minus margin.
-pub fn within(value: f64, low: f64, high: f64) -> String {
+pub fn format_with_margin(value: f64, low: f64, high: f64) -> String {
     let half = (high - value).max(value - low);
     format!("{value:.4} \u{b1} {half:.4}")
 }
@@ -65,11 +66,11 @@ mod tests {
 
     #[test]
     fn a_job_that_has_just_begun_has_a_drawing_or_none() {
-        assert_eq!(spent(&[], 2.0).html("a") + &held_out(&[], "AUC").html("a"), "");
-        let one = spent(&[0.4], 2.0).html("a");
+        assert_eq!(spent_chart(&[], 2.0).html("a") + &held_out_chart(&[], "AUC").html("a"), "");
+        let one = spent_chart(&[0.4], 2.0).html("a");
         assert!(one.contains("spent: 0.400") && one.contains("2.000 reserved"), "{one}");
-        let reading = Reading { round: 3, value: 0.7, low: 0.68, high: 0.75, released: false };
-        let one = held_out(&[reading], "<AUC>").html("a");
+        let reading = MetricPoint { round: 3, value: 0.7, low: 0.68, high: 0.75, released: false };
+        let one = held_out_chart(&[reading], "<AUC>").html("a");
         assert!(
             one.contains("after round 3: 0.700, 95 % interval 0.680 to 0.750</title>"),
             "{one}"
@@ -80,9 +81,10 @@ mod tests {
     #[test]
     fn of_a_long_job_some_rounds_are_drawn_and_always_the_first_and_the_last() {
         let by_round: Vec<f64> = (1..=10_001).map(|round| f64::from(round).sqrt()).collect();
-        let marks = spent(&by_round, 120.0).marks;
-        assert!(marks.len() <= POINTS + 2, "{}", marks.len());
-        let ends = [&marks[0], marks.last().unwrap()].map(|mark| (&*mark.group, &*mark.shown));
+        let marks = spent_chart(&by_round, 120.0).marks;
+        assert!(marks.len() <= MAX_POINTS + 2, "{}", marks.len());
+        let ends =
+            [&marks[0], marks.last().unwrap()].map(|mark| (&*mark.group, &*mark.value_label));
         assert_eq!(ends, [("after round 1", "1.000"), ("after round 10001", "100.005")]);
     }
 }

@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 
 /// Maximum number of decimals in axis labels.
-const MOST_DECIMALS: usize = 6;
+const MAX_DECIMALS: usize = 6;
 
 /// Margin around a standalone SVG file.
 const MARGIN: f64 = 20.0;
@@ -46,13 +46,13 @@ impl Scale {
         let (low, high) = self.values;
         let step = nice_step((high - low) / count.max(1) as f64);
         let mut scaled = step;
-        for places in 0..MOST_DECIMALS {
+        for places in 0..MAX_DECIMALS {
             if (scaled - scaled.round()).abs() < 1e-6 * scaled {
                 return places;
             }
             scaled *= 10.0;
         }
-        MOST_DECIMALS
+        MAX_DECIMALS
     }
 }
 

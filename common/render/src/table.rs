@@ -3,13 +3,13 @@
 use maud::{Markup, html};
 
 /// Maximum length of a name that is kept on one line, in bytes.
-const MOST_WHOLE: usize = 32;
+const MAX_NOWRAP_BYTES: usize = 32;
 
 /// A column's type and heading.
 #[derive(Debug, Clone, Copy)]
 pub enum Column<'a> {
     /// Text that may wrap.
-    Words(&'a str),
+    Text(&'a str),
     /// Right-aligned numbers.
     Number(&'a str),
     /// Names that do not wrap.
@@ -19,7 +19,7 @@ pub enum Column<'a> {
 impl Column<'_> {
     fn heading(&self) -> &str {
         match self {
-            Self::Words(heading) | Self::Number(heading) | Self::Name(heading) => heading,
+            Self::Text(heading) | Self::Number(heading) | Self::Name(heading) => heading,
         }
     }
 
@@ -30,7 +30,7 @@ impl Column<'_> {
     /// Returns the CSS class of the column's cells.
     fn class(&self) -> Option<&'static str> {
         match self {
-            Self::Words(_) => None,
+            Self::Text(_) => None,
             Self::Number(_) => Some("n"),
             Self::Name(_) => Some("name"),
         }
@@ -64,8 +64,8 @@ pub fn table(caption: &str, columns: &[Column<'_>], rows: &[Vec<Markup>]) -> Mar
 }
 
 /// Renders a name that does not wrap, even at hyphens, unless it is too long for a column.
-pub fn whole(name: &str) -> Markup {
-    html! { span.whole[name.len() <= MOST_WHOLE] { (name) } }
+pub fn nowrap(name: &str) -> Markup {
+    html! { span.whole[name.len() <= MAX_NOWRAP_BYTES] { (name) } }
 }
 
 /// Renders label-value pairs, omitting those with an empty value.
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn cells_know_their_headings_and_empty_facts_are_left_out() {
         let columns =
-            [Column::Words("job"), Column::Number("ro\"unds"), Column::Name("submitted by")];
+            [Column::Text("job"), Column::Number("ro\"unds"), Column::Name("submitted by")];
         let rows = [vec![html! { a href="/jobs/a" { "a" } }, html! { "<5>" }, html! { "ada" }]];
         let table = table("All jobs", &columns, &rows).into_string();
         for part in [
@@ -103,8 +103,8 @@ mod tests {
         ] {
             assert!(table.contains(part), "{part}: {table}");
         }
-        assert!(whole("<ada>").into_string().contains("class=\"whole\">&lt;ada&gt;"));
-        assert!(!whole(&"a".repeat(99)).into_string().contains("whole"));
+        assert!(nowrap("<ada>").into_string().contains("class=\"whole\">&lt;ada&gt;"));
+        assert!(!nowrap(&"a".repeat(99)).into_string().contains("whole"));
         let facts = facts(&[("state", "done"), ("reason", "")]).into_string();
         assert_eq!(facts, "<dl><dt>state</dt><dd>done</dd></dl>");
     }

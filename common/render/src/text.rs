@@ -5,7 +5,7 @@ use std::fmt;
 use maud::{Markup, Render, html};
 use tributary_value::terminal::printable;
 
-/// Inline text. Conversion from a string escapes all markup; only [`Text::marked`] interprets it.
+/// Inline text. Conversion from a string escapes all markup; only [`Text::from_markdown`] interprets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Text {
     markdown: String,
@@ -15,7 +15,7 @@ pub struct Text {
 
 /// The style of a span of text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mark {
+enum SpanStyle {
     Plain,
     Strong,
     Code,
@@ -23,19 +23,20 @@ enum Mark {
 
 impl<T: AsRef<str>> From<T> for Text {
     fn from(text: T) -> Self {
-        Self::marked(literal(&printable(text.as_ref())))
+        Self::from_markdown(escape_markdown(&printable(text.as_ref())))
     }
 }
 
 impl Text {
-    /// Wraps trusted Markdown with `**bold**` and code spans. Untrusted text in it must be escaped with [`literal`].
-    pub fn marked(markdown: impl Into<String>) -> Self {
+    /// Wraps trusted Markdown with `**bold**` and code spans. Untrusted text in it must be escaped with
+    /// [`escape_markdown`].
+    pub fn from_markdown(markdown: impl Into<String>) -> Self {
         Self { markdown: markdown.into(), address: String::new() }
     }
 
     /// Creates bold text.
     pub fn strong(text: &str) -> Self {
-        Self::marked(format!("**{}**", literal(&printable(text))))
+        Self::from_markdown(format!("**{}**", escape_markdown(&printable(text))))
     }
 
     /// Creates text that is a link in HTML.
@@ -53,17 +54,17 @@ impl Text {
         &self.markdown
     }
 
-    fn pieces(&self) -> Vec<(Mark, String)> {
-        let (mut mark, mut pieces) = (Mark::Plain, vec![(Mark::Plain, String::new())]);
+    fn pieces(&self) -> Vec<(SpanStyle, String)> {
+        let (mut mark, mut pieces) = (SpanStyle::Plain, vec![(SpanStyle::Plain, String::new())]);
         let mut letters = self.markdown.chars().peekable();
         while let Some(letter) = letters.next() {
             let found = match letter {
-                '*' if letters.next_if_eq(&'*').is_some() => Some(Mark::Strong),
-                '`' => Some(Mark::Code),
+                '*' if letters.next_if_eq(&'*').is_some() => Some(SpanStyle::Strong),
+                '`' => Some(SpanStyle::Code),
                 _ => None,
             };
             if let Some(found) = found {
-                mark = if mark == found { Mark::Plain } else { found };
+                mark = if mark == found { SpanStyle::Plain } else { found };
                 pieces.push((mark, String::new()));
             } else if let Some((_, text)) = pieces.last_mut() {
                 text.push(if letter == '\\' { letters.next().unwrap_or(letter) } else { letter });
@@ -78,9 +79,9 @@ impl Text {
 impl fmt::Display for Text {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.pieces().iter().try_for_each(|(mark, text)| match mark {
-            Mark::Plain => f.write_str(&printable(text)),
-            Mark::Strong => f.write_str(&printable(&text.to_uppercase())),
-            Mark::Code => write!(f, "`{}`", printable(text)),
+            SpanStyle::Plain => f.write_str(&printable(text)),
+            SpanStyle::Strong => f.write_str(&printable(&text.to_uppercase())),
+            SpanStyle::Code => write!(f, "`{}`", printable(text)),
         })
     }
 }
@@ -91,9 +92,9 @@ impl Render for Text {
         let text = html! {
             @for (mark, text) in self.pieces() {
                 @match mark {
-                    Mark::Plain => { (text) },
-                    Mark::Strong => { strong { (text) } },
-                    Mark::Code => { code { (text) } },
+                    SpanStyle::Plain => { (text) },
+                    SpanStyle::Strong => { strong { (text) } },
+                    SpanStyle::Code => { code { (text) } },
                 }
             }
         };
@@ -105,7 +106,7 @@ impl Render for Text {
 }
 
 /// Escapes text so that it is not interpreted as Markdown or HTML.
-pub fn literal(text: &str) -> String {
+pub fn escape_markdown(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
         match letter {
@@ -138,7 +139,7 @@ mod tests {
 
     #[test]
     fn what_matters_is_marked_in_every_drawing() {
-        let said = Text::marked(format!("**not** `a_b`, {}", literal("*c*")));
+        let said = Text::from_markdown(format!("**not** `a_b`, {}", escape_markdown("*c*")));
         assert_eq!(said.to_string(), "NOT `a_b`, *c*");
         let page = said.render().into_string();
         assert_eq!(page, "<strong>not</strong> <code>a_b</code>, *c*");

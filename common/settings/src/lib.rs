@@ -4,7 +4,7 @@
 
 pub mod nearest;
 pub mod reference;
-mod shape;
+mod schema_check;
 pub mod via_json;
 
 use schemars::JsonSchema;
@@ -13,7 +13,7 @@ use toml::Table;
 
 use crate::nearest::nearest;
 
-pub use shape::{expects_list, nearest_alternative};
+pub use schema_check::{expects_list, nearest_alternative};
 
 /// The `field` of an error that concerns the whole file.
 const WHOLE_FILE: &str = "the file";
@@ -33,16 +33,16 @@ pub const LINE_FIELD: &str = "line ";
 
 /// All structural errors of a settings file.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[error("{}", lines(.mistakes))]
+#[error("{}", format_mistakes(.mistakes))]
 pub struct SettingsError {
     /// The errors. Never empty.
     pub mistakes: Vec<Mistake>,
     /// The readable part of the file, with typos corrected. Use it only to find further errors.
-    pub rest: Table,
+    pub repaired: Table,
 }
 
 /// Formats a single error on its own, or several as a count followed by one line each.
-pub fn lines(mistakes: &[Mistake]) -> String {
+pub fn format_mistakes(mistakes: &[Mistake]) -> String {
     match mistakes {
         [one] => one.to_string(),
         all => {
@@ -65,15 +65,18 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
     let table = parse_table(text)?;
     from_table(&table).map_err(|_| {
         let schema = schemars::schema_for!(T);
-        diagnose(table, &schema, said(text, &error), &|rest| from_table::<T>(rest).err())
+        diagnose(table, &schema, parser_mistake(text, &error), &|rest| from_table::<T>(rest).err())
     })
 }
 
 /// Parses untyped TOML. Dates become strings, because users often omit the quotation marks.
 fn parse_table(text: &str) -> Result<Table, SettingsError> {
-    let no_toml = |error| SettingsError { mistakes: vec![said(text, &error)], rest: Table::new() };
+    let no_toml = |error| SettingsError {
+        mistakes: vec![parser_mistake(text, &error)],
+        repaired: Table::new(),
+    };
     let mut table = toml::from_str::<Table>(text).map_err(no_toml)?;
-    table.iter_mut().for_each(|(_, value)| as_texts(value));
+    table.iter_mut().for_each(|(_, value)| dates_to_strings(value));
     Ok(table)
 }
 
@@ -84,14 +87,14 @@ fn diagnose(
     first: Mistake,
     check: &dyn Fn(&Table) -> Option<Mistake>,
 ) -> SettingsError {
-    let (mut mistakes, whole) = shape::check(schema.as_value(), &mut rest);
+    let (mut mistakes, is_repaired) = schema_check::check(schema.as_value(), &mut rest);
     if mistakes.is_empty() {
         mistakes.push(first);
-    } else if whole {
+    } else if is_repaired {
         // After all typos are corrected, deserialization may still fail for a reason that the schema cannot express.
         mistakes.extend(check(&rest));
     }
-    SettingsError { mistakes, rest }
+    SettingsError { mistakes, repaired: rest }
 }
 
 /// Reads a table by way of its text, so that each type needs one TOML deserializer and not two.
@@ -106,11 +109,13 @@ fn from_table<T: DeserializeOwned>(table: &Table) -> Result<T, Mistake> {
 }
 
 /// Recursively converts dates and times to strings.
-fn as_texts(value: &mut toml::Value) {
+fn dates_to_strings(value: &mut toml::Value) {
     match value {
         toml::Value::Datetime(date) => *value = toml::Value::String(date.to_string()),
-        toml::Value::Array(values) => values.iter_mut().for_each(as_texts),
-        toml::Value::Table(table) => table.iter_mut().for_each(|(_, value)| as_texts(value)),
+        toml::Value::Array(values) => values.iter_mut().for_each(dates_to_strings),
+        toml::Value::Table(table) => {
+            table.iter_mut().for_each(|(_, value)| dates_to_strings(value))
+        }
         _ => {}
     }
 }
@@ -120,11 +125,11 @@ fn as_texts(value: &mut toml::Value) {
 /// # Errors
 /// The first mistake, with its line.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Mistake> {
-    toml::from_str(text).map_err(|error| said(text, &error))
+    toml::from_str(text).map_err(|error| parser_mistake(text, &error))
 }
 
 /// Converts a parser error, with its line number.
-fn said(text: &str, error: &toml::de::Error) -> Mistake {
+fn parser_mistake(text: &str, error: &toml::de::Error) -> Mistake {
     let before = error.span().and_then(|span| text.get(..span.start));
     let field = match before {
         Some(before) => format!("{LINE_FIELD}{}", before.matches('\n').count() + 1),
@@ -138,20 +143,20 @@ fn one_line(text: &str) -> String {
 }
 
 /// The parser's message for `[section]` where `[[section]]` is expected.
-const ALONE: &str = "invalid type: map, expected a sequence";
+const EXPECTED_ARRAY_MESSAGE: &str = "invalid type: map, expected a sequence";
 
 /// Replaces the parser's list of all valid names with the closest one, if there is a close match.
 fn with_nearest(message: &str) -> String {
-    if message.starts_with(ALONE) {
+    if message.starts_with(EXPECTED_ARRAY_MESSAGE) {
         return "this section can be repeated, so its name needs two pairs of brackets, like [[this]]".into();
     }
     let what = ["unknown field", "unknown variant"].into_iter().find(|w| message.starts_with(w));
     let mut quoted = message.split('`').skip(1).step_by(2);
-    let meant = what.zip(quoted.next()).and_then(|(what, word)| {
-        let meant = nearest(word, quoted)?;
-        Some(format!("{what} `{word}`, did you mean `{meant}`?"))
+    let suggestion = what.zip(quoted.next()).and_then(|(what, word)| {
+        let suggestion = nearest(word, quoted)?;
+        Some(format!("{what} `{word}`, did you mean `{suggestion}`?"))
     });
-    meant.unwrap_or_else(|| message.to_owned())
+    suggestion.unwrap_or_else(|| message.to_owned())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Suggests corrections for mistyped names.
 
 /// In names shorter than this, a single edit often produces an unrelated word.
-const SHORT: usize = 4;
+const SHORT_NAME_LENGTH: usize = 4;
 
 /// Returns the candidate with the smallest case-insensitive edit distance from `wanted`, if it is a plausible typo:
 /// within one edit or a third of the longer name. For short names the first letter must match, because it is rarely
@@ -16,7 +16,7 @@ pub fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) 
 /// Returns the edit distance, counting a transposition as one edit, or `None` if it is too large for a typo.
 fn distance(a: &str, b: &str) -> Option<usize> {
     let (of_a, of_b) = (a.chars().count(), b.chars().count());
-    let is_other = of_a.min(of_b) < SHORT && a.chars().next() != b.chars().next();
+    let is_other = of_a.min(of_b) < SHORT_NAME_LENGTH && a.chars().next() != b.chars().next();
     let allowed = if is_other { 0 } else { (of_a.max(of_b) / 3).max(1) };
     Some(strsim::osa_distance(a, b)).filter(|slips| *slips <= allowed)
 }

@@ -11,15 +11,15 @@ use serde_json::{Map, Value};
 /// The reference of a file that is parsed into `T`: a table of settings for the file and for each of
 /// its sections. `level` is the depth of the sections' headings, 1 to 6.
 pub fn markdown<T: JsonSchema>(level: usize) -> String {
-    of_schema(&schemars::schema_for!(T), level)
+    schema_markdown(&schemars::schema_for!(T), level)
 }
 
 /// Like [`markdown`], for an existing schema.
-pub fn of_schema(schema: &Schema, level: usize) -> String {
+pub fn schema_markdown(schema: &Schema, level: usize) -> String {
     let root = schema.as_value();
     let page = Page { definitions: root.get("$defs"), heading: "#".repeat(level.clamp(1, 6)) };
     let mut out = String::new();
-    page.section(&mut out, "", Form::Table, root);
+    page.write_section(&mut out, "", Form::Table, root);
     out
 }
 
@@ -37,7 +37,7 @@ enum Form {
 }
 
 /// One variant of an internally tagged enum: the tag's name and value, and the variant's schema.
-pub(crate) struct Kind<'a> {
+pub(crate) struct TaggedVariant<'a> {
     pub(crate) tag: &'a str,
     pub(crate) value: &'a str,
     pub(crate) schema: &'a Value,
@@ -48,7 +48,7 @@ impl<'a> Page<'a> {
         resolve(self.definitions, schema)
     }
 
-    fn section(&self, out: &mut String, path: &str, form: Form, schema: &'a Value) {
+    fn write_section(&self, out: &mut String, path: &str, form: Form, schema: &'a Value) {
         if !path.is_empty() {
             let title = match form {
                 Form::Table => format!("`[{path}]`"),
@@ -65,20 +65,20 @@ impl<'a> Page<'a> {
             Form::Named => format!("{path}.NAME"),
             Form::Table | Form::Array => path.to_owned(),
         };
-        match kinds(schema) {
+        match tagged_variants(schema) {
             Some(kinds) => {
                 for kind in kinds {
                     let text = description(kind.schema).map(line).unwrap_or_default();
                     let _ = writeln!(out, "**`{} = \"{}\"`** {text}\n", kind.tag, kind.value);
-                    self.table(out, &inner, kind.schema, Some(kind.tag));
+                    self.write_table(out, &inner, kind.schema, Some(kind.tag));
                 }
             }
-            None => self.table(out, &inner, schema, None),
+            None => self.write_table(out, &inner, schema, None),
         }
     }
 
     /// The settings of a section, then the sections within it.
-    fn table(&self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
+    fn write_table(&self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
         let none = Map::new();
         let settings = schema.get("properties").and_then(Value::as_object).unwrap_or(&none);
         let required = schema.get("required").and_then(Value::as_array);
@@ -94,31 +94,33 @@ impl<'a> Page<'a> {
         for (name, setting) in &settings {
             let left_out = match setting.get("default").filter(|value| !value.is_null()) {
                 _ if required(name) => "refused".to_owned(),
-                Some(value) => plain(value).unwrap_or_else(|| "its own defaults".to_owned()),
+                Some(value) => {
+                    format_default(value).unwrap_or_else(|| "its own defaults".to_owned())
+                }
                 None => "–".to_owned(),
             };
             let own = self.resolve(setting);
             let text = description(setting).or_else(|| description(own)).map(line);
             let text = cell(&text.unwrap_or_default());
-            let values = self.values(own);
+            let values = self.describe_choices(own);
             let _ = writeln!(
                 out,
                 "| `{name}` | {} | {left_out} | {text}{values} |",
-                self.value(path, name, own)
+                self.describe_type(path, name, own)
             );
         }
         out.push('\n');
         for (name, setting) in settings {
             let below = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-            if let Some((form, schema)) = self.below(self.resolve(setting)) {
-                self.section(out, &below, form, schema);
+            if let Some((form, schema)) = self.as_section(self.resolve(setting)) {
+                self.write_section(out, &below, form, schema);
             }
         }
     }
 
     /// Returns a setting's section form and schema, or `None` if it is a plain value.
-    fn below(&self, schema: &'a Value) -> Option<(Form, &'a Value)> {
-        let is_section = |s: &Value| s.get("properties").is_some() || kinds(s).is_some();
+    fn as_section(&self, schema: &'a Value) -> Option<(Form, &'a Value)> {
+        let is_section = |s: &Value| s.get("properties").is_some() || tagged_variants(s).is_some();
         let within = |key: &str| schema.get(key).map(|inner| self.resolve(inner));
         if is_section(schema) {
             return Some((Form::Table, schema));
@@ -130,9 +132,9 @@ impl<'a> Page<'a> {
     }
 
     /// Briefly describes a setting's type.
-    fn value(&self, path: &str, name: &str, schema: &'a Value) -> String {
+    fn describe_type(&self, path: &str, name: &str, schema: &'a Value) -> String {
         let dot = if path.is_empty() { "" } else { "." };
-        match self.below(schema) {
+        match self.as_section(schema) {
             Some((Form::Table, _)) => return format!("section `[{path}{dot}{name}]`"),
             Some((Form::Array, _)) => return format!("sections `[[{path}{dot}{name}]]`"),
             Some((Form::Named, _)) => return format!("sections `[{path}{dot}{name}.NAME]`"),
@@ -140,17 +142,21 @@ impl<'a> Page<'a> {
         }
         let forms = schema.get("anyOf").and_then(Value::as_array);
         if let Some(forms) = forms.filter(|forms| forms.len() > 1) {
-            let forms = forms.iter().map(|form| self.value(path, name, self.resolve(form)));
+            let forms = forms.iter().map(|form| self.describe_type(path, name, self.resolve(form)));
             return forms.collect::<Vec<_>>().join(" or ");
         }
-        if let Some(forms) = single(schema) {
+        if let Some(forms) = single_key_variants(schema) {
             let forms = forms.iter().map(|(word, form)| {
-                format!("`{{ {word} = .. }}`: {}", self.value(path, name, self.resolve(form)))
+                format!(
+                    "`{{ {word} = .. }}`: {}",
+                    self.describe_type(path, name, self.resolve(form))
+                )
             });
             return format!("one of {}", forms.collect::<Vec<_>>().join(", "));
         }
-        let inner = |key: &str| schema.get(key).map(|s| self.value(path, name, self.resolve(s)));
-        match kind_of(schema) {
+        let inner =
+            |key: &str| schema.get(key).map(|s| self.describe_type(path, name, self.resolve(s)));
+        match json_type(schema) {
             _ if !choices(schema).is_empty() => "one of these words".to_owned(),
             Some("integer") => "whole number".to_owned(),
             Some("number") => "number".to_owned(),
@@ -165,7 +171,7 @@ impl<'a> Page<'a> {
     }
 
     /// Lists a setting's allowed string values with their descriptions.
-    fn values(&self, schema: &'a Value) -> String {
+    fn describe_choices(&self, schema: &'a Value) -> String {
         let items = schema.get("items").map(|items| self.resolve(items));
         let mut out = String::new();
         for (word, text) in choices(items.unwrap_or(schema)) {
@@ -179,7 +185,7 @@ impl<'a> Page<'a> {
 }
 
 /// Returns each variant's key and schema for an enum whose variants are single-key tables, such as `{ fill = 0.5 }`.
-fn single(schema: &Value) -> Option<Vec<(&str, &Value)>> {
+fn single_key_variants(schema: &Value) -> Option<Vec<(&str, &Value)>> {
     let form = |schema| {
         let settings = Value::as_object(Value::get(schema, "properties")?)?;
         let (name, form) = settings.iter().next().filter(|_| settings.len() == 1)?;
@@ -205,7 +211,7 @@ pub(crate) fn resolve<'a>(definitions: Option<&'a Value>, schema: &'a Value) -> 
 }
 
 /// Returns a schema's JSON type, ignoring `null`.
-pub(crate) fn kind_of(schema: &Value) -> Option<&str> {
+pub(crate) fn json_type(schema: &Value) -> Option<&str> {
     match schema.get("type") {
         Some(Value::Array(types)) => types.iter().find_map(|t| t.as_str().filter(|t| *t != "null")),
         other => other.and_then(Value::as_str),
@@ -217,12 +223,12 @@ fn description(schema: &Value) -> Option<&str> {
 }
 
 /// Returns the variants of an internally tagged enum.
-pub(crate) fn kinds(schema: &Value) -> Option<Vec<Kind<'_>>> {
+pub(crate) fn tagged_variants(schema: &Value) -> Option<Vec<TaggedVariant<'_>>> {
     let kind = |schema| {
         let settings = Value::as_object(Value::get(schema, "properties")?)?;
         let (tag, value) =
             settings.iter().find_map(|(name, s)| Some((name, s.get("const")?.as_str()?)))?;
-        Some(Kind { tag, value, schema })
+        Some(TaggedVariant { tag, value, schema })
     };
     schema.get("oneOf")?.as_array()?.iter().map(kind).collect()
 }
@@ -244,7 +250,7 @@ pub(crate) fn choices(schema: &Value) -> Vec<(&str, Option<&str>)> {
 }
 
 /// Formats a default as it would appear in the file. Returns `None` for a section.
-fn plain(value: &Value) -> Option<String> {
+fn format_default(value: &Value) -> Option<String> {
     match value {
         Value::Object(entries) if entries.is_empty() => Some("none".to_owned()),
         Value::Object(_) => None,

@@ -5,9 +5,9 @@
 //! [`terminal`] formats text for display.
 
 pub mod calendar;
-mod letters;
 pub mod matching;
 pub mod money;
+mod normalization;
 pub mod number;
 pub mod spellings;
 pub mod terminal;

@@ -6,8 +6,8 @@
 
 use std::collections::HashMap;
 
-use crate::calendar::{Moment, time_of_day};
-pub use crate::letters::{composed, fold, unaccented};
+use crate::calendar::{Moment, parse_time_of_day};
+pub use crate::normalization::{fold, normalize_nfkc, unaccented};
 use crate::number;
 
 /// Common markers for a missing value.
@@ -24,7 +24,7 @@ pub fn is_missing(text: &[u8]) -> bool {
 }
 
 /// Parses a boolean. `1.0` and `0.0` are accepted, because programs write them when a column has missing values.
-pub fn truth(text: &[u8]) -> Option<bool> {
+pub fn parse_bool(text: &[u8]) -> Option<bool> {
     let is_one = |words: &[&str]| words.iter().any(|w| w.as_bytes().eq_ignore_ascii_case(text));
     match is_one(&["true", "t", "yes", "y", "1", "1.0"]) {
         true => Some(true),
@@ -42,9 +42,9 @@ pub(crate) fn is_yes_or_no(text: &[u8]) -> bool {
 pub struct ValueIndex {
     exact: HashMap<Box<[u8]>, u32>,
     /// By canonical key: the index, and whether the listed spelling is canonical. `None` if the key is ambiguous.
-    alike: HashMap<String, Option<(u32, bool)>>,
+    normalized: HashMap<String, Option<(u32, bool)>>,
     /// The indices of false and true, if the list is boolean or contains only true.
-    truths: (Option<u32>, Option<u32>),
+    booleans: (Option<u32>, Option<u32>),
 }
 
 impl ValueIndex {
@@ -57,10 +57,10 @@ impl ValueIndex {
                 continue;
             }
             listed.exact.insert(value.as_bytes().into(), number);
-            let key = key(value);
+            let key = canonical_key(value);
             // If both `01` and `1` are listed, other spellings of the number match `1`.
             let is_plain = key == value;
-            let entry = listed.alike.entry(key);
+            let entry = listed.normalized.entry(key);
             let before = entry.or_insert(Some((number, is_plain)));
             match before {
                 Some((known, _)) if *known == number => {}
@@ -72,7 +72,7 @@ impl ValueIndex {
             }
         }
         let only = |wanted, is: fn(&[u8]) -> bool| {
-            let means = |text: &[u8]| truth(text) == Some(wanted) && is(text);
+            let means = |text: &[u8]| parse_bool(text) == Some(wanted) && is(text);
             let mut found = listed.exact.iter().filter(|(text, _)| means(text));
             let first = found.next().map(|(_, number)| *number);
             first.filter(|_| found.next().is_none())
@@ -81,7 +81,7 @@ impl ValueIndex {
         let number_of = |wanted| only(wanted, |_| true).or_else(|| only(wanted, is_yes_or_no));
         let has_words = || listed.exact.keys().filter(|text| is_yes_or_no(text)).count() == 2;
         // A single true value counts as boolean. A single false value does not, because `f` often means female.
-        listed.truths = match (listed.exact.len(), number_of(false), number_of(true)) {
+        listed.booleans = match (listed.exact.len(), number_of(false), number_of(true)) {
             (2, no @ Some(_), yes @ Some(_)) | (1, no @ None, yes) => (no, yes),
             // A three-valued list: yes, no and unknown.
             (_, no @ Some(_), yes @ Some(_)) if has_words() => (no, yes),
@@ -99,24 +99,24 @@ impl ValueIndex {
             return None;
         }
         let text = std::str::from_utf8(text).ok()?;
-        if let Some(found) = self.alike.get(&key(text)) {
+        if let Some(found) = self.normalized.get(&canonical_key(text)) {
             return found.map(|(number, _)| number);
         }
         // A missing-value marker matches only if it is listed itself.
         if is_missing(text.as_bytes()) {
             return None;
         }
-        let (no, yes) = self.truths;
-        if truth(text.trim().as_bytes())? { yes } else { no }
+        let (no, yes) = self.booleans;
+        if parse_bool(text.trim().as_bytes())? { yes } else { no }
     }
 }
 
 /// Returns a key shared by all spellings of a value: its canonical number, date or time, or the folded text.
-pub fn key(text: &str) -> String {
+pub fn canonical_key(text: &str) -> String {
     match exact_number(text) {
         // Adding zero turns negative zero into zero.
         Some(number) => (number + 0.0).to_string(),
-        None => match (day(text), time_of_day(text)) {
+        None => match (parse_moment(text), parse_time_of_day(text)) {
             (Some(moment), _) => moment.to_string(),
             (_, Some(seconds)) => format!("\0{seconds}"),
             _ => fold(text),
@@ -126,7 +126,7 @@ pub fn key(text: &str) -> String {
 
 /// Parses a date or timestamp. Midnight counts as a plain date, because systems without a date type write dates that
 /// way.
-pub fn day(text: &str) -> Option<Moment> {
+pub fn parse_moment(text: &str) -> Option<Moment> {
     let is_long = text.len() >= 8 && text.bytes().any(|byte| byte.is_ascii_digit());
     let moment = if is_long { Moment::parse(text)? } else { return None };
     Some(Moment { seconds: moment.seconds.filter(|seconds| *seconds > 0), ..moment })
@@ -135,17 +135,20 @@ pub fn day(text: &str) -> Option<Moment> {
 /// Parses a number without an exponent or percent sign, within the range in which `f64` distinguishes all integers.
 pub fn exact_number(text: &str) -> Option<f64> {
     // 12E4 may be a code.
-    let number = number::parse(text.as_bytes()).filter(|number| number.abs() < number::EXACT)?;
+    let number =
+        number::parse(text.as_bytes()).filter(|number| number.abs() < number::MAX_EXACT_INTEGER)?;
     (!text.contains(['e', 'E', '%'])).then_some(number)
 }
 
 /// Whether a digit string is a code rather than a number: it has leading zeros, like `007`, or is too large for `f64`
 /// to represent exactly.
-pub fn is_coded(text: &str) -> bool {
+pub fn is_numeric_code(text: &str) -> bool {
     let digits = text.trim_start_matches(['-', '+']);
     let is_padded = digits.len() > 1 && digits.starts_with('0') && !digits.starts_with("0.");
     let is_whole = digits.bytes().all(|byte| byte.is_ascii_digit());
-    is_whole && (is_padded || digits.parse().is_ok_and(|number: f64| number >= number::EXACT))
+    is_whole
+        && (is_padded
+            || digits.parse().is_ok_and(|number: f64| number >= number::MAX_EXACT_INTEGER))
 }
 
 #[cfg(test)]
@@ -206,12 +209,12 @@ mod tests {
     #[test]
     fn codes_of_digits_are_no_numbers() {
         for code in ["007", "00", "-01", "9007199254740993", "01001"] {
-            assert!(is_coded(code), "{code}");
+            assert!(is_numeric_code(code), "{code}");
         }
         for number in
             ["0", "7", "0.5", "-0.5", "10", "1.10", "9007199254740991", "0,5", "", "x", "1e3"]
         {
-            assert!(!is_coded(number), "{number}");
+            assert!(!is_numeric_code(number), "{number}");
         }
     }
 

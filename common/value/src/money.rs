@@ -1,7 +1,7 @@
 //! Accounting notation: currencies, and parentheses or a trailing minus for negative amounts.
 
 /// Maximum length of an amount, in bytes.
-const LONGEST: usize = 64;
+const MAX_AMOUNT_BYTES: usize = 64;
 
 /// Currency codes and abbreviations. Symbols are recognised separately.
 const CURRENCIES: [&str; 30] = [
@@ -11,7 +11,7 @@ const CURRENCIES: [&str; 30] = [
 ];
 
 /// Maps symbols and abbreviations to ISO currency codes.
-const SAME: [(&str, &str); 11] = [
+const CURRENCY_ALIASES: [(&str, &str); 11] = [
     ("$", "USD"),
     ("US$", "USD"),
     ("\u{20ac}", "EUR"),
@@ -37,28 +37,30 @@ pub fn currency(text: &str) -> Option<&str> {
         text.get(first..=end).filter(|name| name.ends_with('.') && CURRENCIES.contains(name));
     let name = dotted.unwrap_or(name);
     let is_one = CURRENCIES.contains(&name) || name.chars().all(is_currency);
-    is_one.then(|| SAME.iter().find(|(own, _)| *own == name).map_or(name, |(_, usual)| usual))
+    is_one.then(|| {
+        CURRENCY_ALIASES.iter().find(|(own, _)| *own == name).map_or(name, |(_, usual)| usual)
+    })
 }
 
 /// Strips accounting notation, and returns the sign (1 or -1) and the bare number. Returns `None` if there is no such
 /// notation or more than one sign.
-pub(crate) fn bare(text: &str) -> Option<(f64, String)> {
+pub(crate) fn strip_accounting_notation(text: &str) -> Option<(f64, String)> {
     let text = text.trim();
-    if text.len() > LONGEST || !text.bytes().any(|byte| byte.is_ascii_digit()) {
+    if text.len() > MAX_AMOUNT_BYTES || !text.bytes().any(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let mut rest = Rest { text, signs: 0, is_negative: false };
-    let (before, behind) = (rest.sign_before(), rest.sign_behind());
-    let currency = rest.currency();
-    let brackets = rest.brackets();
-    let currency = currency || rest.currency();
-    let within = rest.sign_before() || rest.sign_behind();
+    let mut rest = AmountParser { text, signs: 0, is_negative: false };
+    let (before, behind) = (rest.take_leading_sign(), rest.take_trailing_sign());
+    let currency = rest.take_currency();
+    let brackets = rest.take_parentheses();
+    let currency = currency || rest.take_currency();
+    let within = rest.take_leading_sign() || rest.take_trailing_sign();
     if rest.signs > 1
         || !rest.text.starts_with(|first: char| first.is_ascii_digit() || first == '.')
     {
         return None;
     }
-    let number = of_fortran(rest.text);
+    let number = convert_fortran_exponent(rest.text);
     if !(currency || brackets || before || behind || within || number.is_some()) {
         return None;
     }
@@ -67,19 +69,19 @@ pub(crate) fn bare(text: &str) -> Option<(f64, String)> {
 }
 
 /// The unparsed part of an amount, and the signs found so far.
-struct Rest<'a> {
+struct AmountParser<'a> {
     text: &'a str,
     signs: u32,
     is_negative: bool,
 }
 
-impl<'a> Rest<'a> {
+impl<'a> AmountParser<'a> {
     /// Continues with `rest` if it is present, and returns whether it was.
     fn take(&mut self, rest: Option<&'a str>) -> bool {
         rest.inspect(|rest| self.text = rest.trim()).is_some()
     }
 
-    fn sign_before(&mut self) -> bool {
+    fn take_leading_sign(&mut self) -> bool {
         let is_minus = self.text.starts_with('-');
         let found = self.take(self.text.strip_prefix(['-', '+']));
         self.signs += u32::from(found);
@@ -87,7 +89,7 @@ impl<'a> Rest<'a> {
         found
     }
 
-    fn sign_behind(&mut self) -> bool {
+    fn take_trailing_sign(&mut self) -> bool {
         // A single digit with a minus, such as 2-, is a school grade.
         let rest = self.text.strip_suffix('-').filter(|rest| rest.len() > 1);
         let found = self.take(rest);
@@ -96,7 +98,7 @@ impl<'a> Rest<'a> {
         found
     }
 
-    fn brackets(&mut self) -> bool {
+    fn take_parentheses(&mut self) -> bool {
         let inner = self.text.strip_prefix('(').and_then(|text| text.strip_suffix(')'));
         let found = self.take(inner);
         self.signs += u32::from(found);
@@ -105,7 +107,7 @@ impl<'a> Rest<'a> {
     }
 
     /// Strips one leading or trailing currency.
-    fn currency(&mut self) -> bool {
+    fn take_currency(&mut self) -> bool {
         let text = self.text;
         // Letters belong to a currency only if no others follow.
         let ends = |rest: &&str| !rest.starts_with(char::is_alphabetic);
@@ -124,7 +126,7 @@ fn is_currency(letter: char) -> bool {
 
 /// Converts a Fortran exponent, as in `1.5D+02`, to `E` notation. A decimal separator is required, because the text may
 /// otherwise be a code.
-fn of_fortran(text: &str) -> Option<String> {
+fn convert_fortran_exponent(text: &str) -> Option<String> {
     let (number, exponent) = text.split_once(['D', 'd'])?;
     let digits = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
     let is_exponent = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());

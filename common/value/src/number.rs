@@ -2,7 +2,7 @@
 //!
 //! Without context, only unambiguous text is a number. `1,234.50` and `12 %` are unambiguous, but `1,234` depends on
 //! the column's decimal separator, which the caller must determine. Use [`parse`] where the text may be a code, and
-//! [`amount`] in a numeric column, where `$5` and `(5)` are also numbers.
+//! [`parse_amount`] in a numeric column, where `$5` and `(5)` are also numbers.
 
 use std::borrow::Cow;
 
@@ -11,10 +11,10 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 use crate::money;
 
 /// `2^53`, beyond which `f64` cannot represent every integer.
-pub const EXACT: f64 = 9_007_199_254_740_992.0;
+pub const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
 
 /// Formats a number with commas as thousands separators.
-pub fn thousands(number: impl ToString) -> String {
+pub fn format_thousands(number: impl ToString) -> String {
     let number = number.to_string();
     let (whole, rest) = number.split_at(number.find(['.', 'e']).unwrap_or(number.len()));
     let digits = whole.trim_start_matches('-');
@@ -36,10 +36,10 @@ pub fn parse(text: &[u8]) -> Option<f64> {
         return Some(f64::from(value));
     }
     let text = std::str::from_utf8(text).ok()?;
-    plain(text).or_else(|| {
-        let text = cleaned(text);
-        plain(&text).or_else(|| match shape(&text) {
-            Shape::Point => with_point(&text),
+    parse_finite(text).or_else(|| {
+        let text = normalize(text);
+        parse_finite(&text).or_else(|| match separator_format(&text) {
+            NumberFormat::Point => parse_with_decimal_point(&text),
             _ => None,
         })
     })
@@ -47,23 +47,24 @@ pub fn parse(text: &[u8]) -> Option<f64> {
 
 /// Parses a cell of a numeric column. In addition to [`parse`], accepts currency amounts, Fortran exponents, and the
 /// negatives `(5)` and `12-` (but not the school grade `2-`).
-pub fn amount(text: &[u8]) -> Option<f64> {
+pub fn parse_amount(text: &[u8]) -> Option<f64> {
     parse(text).or_else(|| {
-        let (sign, number) = money::bare(&cleaned(std::str::from_utf8(text).ok()?))?;
+        let (sign, number) =
+            money::strip_accounting_notation(&normalize(std::str::from_utf8(text).ok()?))?;
         parse(number.as_bytes()).map(|number| sign * number)
     })
 }
 
-fn plain(text: &str) -> Option<f64> {
+fn parse_finite(text: &str) -> Option<f64> {
     text.parse().ok().filter(|value: &f64| value.is_finite())
 }
 
 /// Normalises typographic minus signs and full-width digits, and removes a percent sign.
-fn cleaned(text: &str) -> Cow<'_, str> {
+fn normalize(text: &str) -> Cow<'_, str> {
     let text = match text.is_ascii() {
         true => Cow::Borrowed(text),
         // A superscript is a footnote mark and must not become a digit.
-        false if text.contains(['²', '³', '¹']) || text.contains(is_small) => {
+        false if text.contains(['²', '³', '¹']) || text.contains(is_footnote_mark) => {
             return Cow::Borrowed(text);
         }
         false => {
@@ -81,13 +82,13 @@ fn cleaned(text: &str) -> Cow<'_, str> {
 }
 
 /// Whether a character is a superscript, subscript or circled character.
-fn is_small(letter: char) -> bool {
+fn is_footnote_mark(letter: char) -> bool {
     matches!(letter, '\u{2070}'..='\u{209f}' | '\u{2460}'..='\u{24ff}')
 }
 
 /// The separator convention that a number implies for its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shape {
+pub enum NumberFormat {
     /// A plain number without grouping.
     Plain,
     /// A decimal point with thousands separators: `1,234.5`.
@@ -95,52 +96,56 @@ pub enum Shape {
     /// A decimal comma: `1.234,5`, `12,5`.
     Comma,
     /// Valid in both conventions: `1,234`.
-    Either,
+    Ambiguous,
     /// Not a number.
     None,
 }
 
 /// Detects the separator convention of a cell in a possibly numeric column.
-pub fn shape_of(text: &[u8]) -> Shape {
-    let Ok(text) = std::str::from_utf8(text) else { return Shape::None };
-    let text = cleaned(text);
-    let of = |text: &str| if plain(text).is_some() { Shape::Plain } else { shape(text) };
+pub fn detect_format(text: &[u8]) -> NumberFormat {
+    let Ok(text) = std::str::from_utf8(text) else { return NumberFormat::None };
+    let text = normalize(text);
+    let of = |text: &str| {
+        if parse_finite(text).is_some() { NumberFormat::Plain } else { separator_format(text) }
+    };
     match of(&text) {
-        Shape::None => money::bare(&text).map_or(Shape::None, |(_, number)| of(&number)),
+        NumberFormat::None => money::strip_accounting_notation(&text)
+            .map_or(NumberFormat::None, |(_, number)| of(&number)),
         shape => shape,
     }
 }
 
-fn shape(text: &str) -> Shape {
+fn separator_format(text: &str) -> NumberFormat {
     let digits = text.trim_start_matches(['-', '+']);
-    let exponent =
-        |at: &usize| digits.get(*at..).is_some_and(|rest| plain(&format!("1{rest}")).is_some());
+    let exponent = |at: &usize| {
+        digits.get(*at..).is_some_and(|rest| parse_finite(&format!("1{rest}")).is_some())
+    };
     let end = digits.find(['e', 'E']).filter(exponent).unwrap_or(digits.len());
     let digits = digits.split_at(end).0;
     if !digits.bytes().all(|b| b.is_ascii_digit() || matches!(b, b',' | b'.' | b' ' | b'\'')) {
-        return Shape::None;
+        return NumberFormat::None;
     }
-    let point = grouped(digits, &[',', ' ', '\''], '.');
-    let comma = grouped(digits, &['.', ' ', '\''], ',');
+    let point = has_valid_grouping(digits, &[',', ' ', '\''], '.');
+    let comma = has_valid_grouping(digits, &['.', ' ', '\''], ',');
     match (point, comma) {
         // 1 234 has no comma or point, so it is unambiguous.
-        (true, true) if !digits.contains([',', '.']) => Shape::Point,
-        (true, true) => Shape::Either,
-        (true, false) => Shape::Point,
-        (false, true) => Shape::Comma,
-        (false, false) => Shape::None,
+        (true, true) if !digits.contains([',', '.']) => NumberFormat::Point,
+        (true, true) => NumberFormat::Ambiguous,
+        (true, false) => NumberFormat::Point,
+        (false, true) => NumberFormat::Comma,
+        (false, false) => NumberFormat::None,
     }
 }
 
 /// Whether `digits` is a valid number with these thousands and decimal separators.
-fn grouped(digits: &str, between: &[char], decimals: char) -> bool {
+fn has_valid_grouping(digits: &str, group_separators: &[char], decimal_separator: char) -> bool {
     let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let is_of = |size: usize| move |group: &&str| group.len() == size && all_digits(group);
-    let (whole, fraction) = match digits.split_once(decimals) {
+    let (whole, fraction) = match digits.split_once(decimal_separator) {
         Some((whole, fraction)) => (whole, Some(fraction)),
         None => (digits, None),
     };
-    let mut groups = whole.split(between);
+    let mut groups = whole.split(group_separators);
     let first = groups.next().unwrap_or_default();
     let rest: Vec<&str> = groups.collect();
     let thousands = rest.is_empty() || (first.len() <= 3 && !first.starts_with('0'));
@@ -159,29 +164,30 @@ fn grouped(digits: &str, between: &[char], decimals: char) -> bool {
 }
 
 /// Parses a number with a decimal point. Commas, spaces and apostrophes separate thousands.
-pub fn with_point(text: &str) -> Option<f64> {
-    grouped_number(&cleaned(text), &[',', ' ', '\''], '.')
+pub fn parse_with_decimal_point(text: &str) -> Option<f64> {
+    grouped_number(&normalize(text), &[',', ' ', '\''], '.')
 }
 
 /// Parses a number with a decimal comma. Points, spaces and apostrophes separate thousands.
-pub fn with_comma(text: &str) -> Option<f64> {
-    grouped_number(&cleaned(text), &['.', ' ', '\''], ',')
+pub fn parse_with_decimal_comma(text: &str) -> Option<f64> {
+    grouped_number(&normalize(text), &['.', ' ', '\''], ',')
 }
 
 /// Parses a correctly grouped number, with an optional exponent or accounting notation.
-fn grouped_number(text: &str, between: &[char], decimals: char) -> Option<f64> {
+fn grouped_number(text: &str, group_separators: &[char], decimal_separator: char) -> Option<f64> {
     let of_amount = || {
-        let (sign, number) = money::bare(text)?;
-        with_exponent(&number, between, decimals).map(|number| sign * number)
+        let (sign, number) = money::strip_accounting_notation(text)?;
+        with_exponent(&number, group_separators, decimal_separator).map(|number| sign * number)
     };
-    with_exponent(text, between, decimals).or_else(of_amount)
+    with_exponent(text, group_separators, decimal_separator).or_else(of_amount)
 }
 
-fn with_exponent(text: &str, between: &[char], decimals: char) -> Option<f64> {
+fn with_exponent(text: &str, group_separators: &[char], decimal_separator: char) -> Option<f64> {
     let (number, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
     let digits = number.trim_start_matches(['-', '+']);
-    let number = number.replace(between, "").replace(decimals, ".");
-    grouped(digits, between, decimals).then(|| plain(&format!("{number}{exponent}")))?
+    let number = number.replace(group_separators, "").replace(decimal_separator, ".");
+    has_valid_grouping(digits, group_separators, decimal_separator)
+        .then(|| parse_finite(&format!("{number}{exponent}")))?
 }
 
 #[cfg(test)]
@@ -197,7 +203,7 @@ mod tests {
             ("-12", "-12"),
             ("0", "0"),
         ] {
-            assert_eq!(thousands(number), text);
+            assert_eq!(format_thousands(number), text);
         }
     }
 
@@ -268,7 +274,7 @@ mod tests {
             ("-0.15d-1", -0.015),
             ("7", 7.0),
         ] {
-            assert_eq!(amount(text.as_bytes()), Some(expected), "{text}");
+            assert_eq!(parse_amount(text.as_bytes()), Some(expected), "{text}");
         }
         for text in [
             "$",
@@ -292,43 +298,59 @@ mod tests {
             "",
             "USD",
         ] {
-            assert_eq!(amount(text.as_bytes()), None, "{text}");
+            assert_eq!(parse_amount(text.as_bytes()), None, "{text}");
         }
         assert_eq!(
-            (shape_of("1.234,50 \u{20ac}".as_bytes()), shape_of(b"$1.25")),
-            (Shape::Comma, Shape::Plain)
+            (detect_format("1.234,50 \u{20ac}".as_bytes()), detect_format(b"$1.25")),
+            (NumberFormat::Comma, NumberFormat::Plain)
         );
         assert_eq!(
-            (with_comma("(1.234,50 \u{20ac})"), with_point("$1,234")),
+            (parse_with_decimal_comma("(1.234,50 \u{20ac})"), parse_with_decimal_point("$1,234")),
             (Some(-1234.5), Some(1234.0))
         );
-        assert_eq!((with_comma("1,5D+02"), with_comma("1.234,50-")), (Some(150.0), Some(-1234.5)));
+        assert_eq!(
+            (parse_with_decimal_comma("1,5D+02"), parse_with_decimal_comma("1.234,50-")),
+            (Some(150.0), Some(-1234.5))
+        );
     }
 
     #[test]
     fn shapes_say_how_a_column_is_written() {
         for (text, expected) in [
-            ("12.5", Shape::Plain),
-            ("1,234.5", Shape::Point),
-            ("1,234,567", Shape::Point),
-            ("1,234", Shape::Either),
-            ("12,5", Shape::Comma),
-            ("0,125", Shape::Comma),
-            ("1.234,5", Shape::Comma),
-            ("1\u{a0}234,5", Shape::Comma),
-            ("1'234,5", Shape::Comma),
-            ("1,2,3", Shape::None),
-            ("3/4", Shape::None),
-            ("", Shape::None),
+            ("12.5", NumberFormat::Plain),
+            ("1,234.5", NumberFormat::Point),
+            ("1,234,567", NumberFormat::Point),
+            ("1,234", NumberFormat::Ambiguous),
+            ("12,5", NumberFormat::Comma),
+            ("0,125", NumberFormat::Comma),
+            ("1.234,5", NumberFormat::Comma),
+            ("1\u{a0}234,5", NumberFormat::Comma),
+            ("1'234,5", NumberFormat::Comma),
+            ("1,2,3", NumberFormat::None),
+            ("3/4", NumberFormat::None),
+            ("", NumberFormat::None),
         ] {
-            assert_eq!(shape_of(text.as_bytes()), expected, "{text}");
+            assert_eq!(detect_format(text.as_bytes()), expected, "{text}");
         }
-        assert_eq!((with_comma("1.234,5"), with_comma("1\u{a0}234")), (Some(1234.5), Some(1234.0)));
-        assert_eq!((with_point("1,234"), with_comma("1,234")), (Some(1234.0), Some(1.234)));
         assert_eq!(
-            (with_point("12,5"), with_comma("12.5"), with_comma("3.4.2020")),
+            (parse_with_decimal_comma("1.234,5"), parse_with_decimal_comma("1\u{a0}234")),
+            (Some(1234.5), Some(1234.0))
+        );
+        assert_eq!(
+            (parse_with_decimal_point("1,234"), parse_with_decimal_comma("1,234")),
+            (Some(1234.0), Some(1.234))
+        );
+        assert_eq!(
+            (
+                parse_with_decimal_point("12,5"),
+                parse_with_decimal_comma("12.5"),
+                parse_with_decimal_comma("3.4.2020")
+            ),
             (None, None, None)
         );
-        assert_eq!((with_comma("1,5E-05"), shape_of(b"1,5E-05")), (Some(1.5e-5), Shape::Comma));
+        assert_eq!(
+            (parse_with_decimal_comma("1,5E-05"), detect_format(b"1,5E-05")),
+            (Some(1.5e-5), NumberFormat::Comma)
+        );
     }
 }

@@ -5,65 +5,65 @@
 
 use std::collections::HashMap;
 
-use crate::letters::look_alike;
-use crate::matching::{exact_number, is_yes_or_no, key, truth};
+use crate::matching::{canonical_key, exact_number, is_yes_or_no, parse_bool};
+use crate::normalization::look_alike;
 
 /// The spellings of one value.
 #[derive(Default)]
-struct Spelled<'a> {
+struct ValueSpellings<'a> {
     /// In order of appearance: each spelling, the number of lists that contain it, and the last such list.
-    ways: Vec<(&'a str, usize, usize)>,
+    spellings: Vec<(&'a str, usize, usize)>,
     /// The numbers of lists with at least one spelling and with several.
     lists: usize,
-    together: usize,
+    lists_with_several: usize,
     /// The last list seen, and the number of spellings in it.
     last: (usize, usize),
 }
 
-impl<'a> Spelled<'a> {
+impl<'a> ValueSpellings<'a> {
     fn add(&mut self, text: &'a str, list: usize) {
         // Unicode forms that look the same count as one spelling.
-        match self.ways.iter_mut().find(|(known, ..)| look_alike(known, text)) {
+        match self.spellings.iter_mut().find(|(known, ..)| look_alike(known, text)) {
             Some((_, _, last)) if *last == list => return,
             Some((_, count, last)) => (*count, *last) = (*count + 1, list),
-            None => self.ways.push((text, 1, list)),
+            None => self.spellings.push((text, 1, list)),
         }
         let before = if self.last.0 == list { self.last.1 } else { 0 };
         self.last = (list, before + 1);
         self.lists += usize::from(before == 0);
-        self.together += usize::from(before == 1);
+        self.lists_with_several += usize::from(before == 1);
     }
 
     /// Whether the spellings denote distinct values.
-    fn are_apart(&self) -> bool {
-        match self.ways.first() {
+    fn are_distinct(&self) -> bool {
+        match self.spellings.first() {
             // 01001 and 1001 in one list are different codes. People do mix `male` and `Male` in a column, so text
             // spellings are distinct only if every list has several.
-            Some((text, ..)) if exact_number(text).is_some() => self.together > 0,
-            _ => self.together == self.lists,
+            Some((text, ..)) if exact_number(text).is_some() => self.lists_with_several > 0,
+            _ => self.lists_with_several == self.lists,
         }
     }
 }
 
 /// Returns a list's false and true values, if they are unambiguous. `all_boolean` means that no list has other values,
 /// in which case 1 is true even if no agency has a 0.
-fn truths<'a>(list: &[&'a str], alone: bool) -> [Option<&'a str>; 2] {
+fn find_booleans<'a>(list: &[&'a str], all_boolean: bool) -> [Option<&'a str>; 2] {
     let is_pair = list.len() == 2;
     // `y` and `n` together are boolean even beside `unknown`. Compass points have `n` but no `y`.
     let has = |letter: &str| list.iter().any(|text| text.eq_ignore_ascii_case(letter));
     let has_letters = list.len() <= 4 && has("y") && has("n");
-    let says = |text: &str, wanted: bool| {
+    let means = |text: &str, wanted: bool| {
         // A lone `f` often means female.
         let is_word = match text.len() {
-            1 if matches!(text, "y" | "Y" | "n" | "N") => alone || has_letters,
-            1 => alone && !matches!(text, "f" | "F" | "t" | "T"),
+            1 if matches!(text, "y" | "Y" | "n" | "N") => all_boolean || has_letters,
+            1 => all_boolean && !matches!(text, "f" | "F" | "t" | "T"),
             _ => is_yes_or_no(text.as_bytes()),
         };
-        (is_word || is_pair) && truth(text.as_bytes()) == Some(wanted)
+        (is_word || is_pair) && parse_bool(text.as_bytes()) == Some(wanted)
     };
     // A single letter is ambiguous: in a list with "S", "N" means north.
     let is_whole_word = |text: &str| text.len() > 1 && is_yes_or_no(text.as_bytes());
-    let found = |wanted| list.iter().copied().filter(move |text| says(text, wanted));
+    let found = |wanted| list.iter().copied().filter(move |text| means(text, wanted));
     let [no, yes] = [false, true].map(|wanted| found(wanted).collect::<Vec<_>>());
     match (no.as_slice(), yes.as_slice()) {
         ([no], [yes]) => [Some(*no), Some(*yes)],
@@ -76,25 +76,25 @@ fn truths<'a>(list: &[&'a str], alone: bool) -> [Option<&'a str>; 2] {
 
 /// Merges value lists in order of first appearance, using each value's most common spelling. Purely boolean lists that
 /// use different words merge to `false` and `true`.
-pub fn merged<'a, L: IntoIterator<Item = &'a str>>(
+pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
     lists: impl IntoIterator<Item = L>,
 ) -> Vec<&'a str> {
     let lists: Vec<Vec<&str>> =
         lists.into_iter().map(|list| list.into_iter().map(str::trim).collect()).collect();
-    let alone = lists.iter().flatten().all(|text| truth(text.as_bytes()).is_some());
-    let truths: Vec<_> = lists.iter().map(|list| truths(list, alone)).collect();
+    let all_boolean = lists.iter().flatten().all(|text| parse_bool(text.as_bytes()).is_some());
+    let truths: Vec<_> = lists.iter().map(|list| find_booleans(list, all_boolean)).collect();
     // Lists of 0 and 1 alone are numbers.
     let has_words = truths.iter().flatten().flatten().any(|text| exact_number(text).is_none());
-    let (mut places, mut values) = (HashMap::new(), Vec::<Spelled<'a>>::new());
+    let (mut places, mut values) = (HashMap::new(), Vec::<ValueSpellings<'a>>::new());
     for (number, (list, truths)) in (1..).zip(lists.iter().zip(&truths)) {
         for text in list {
             let key = match truths.iter().position(|found| has_words && *found == Some(*text)) {
                 Some(0) => "\0no".to_owned(),
                 Some(_) => "\0yes".to_owned(),
-                None => key(text),
+                None => canonical_key(text),
             };
             let place = *places.entry(key).or_insert_with(|| {
-                values.push(Spelled::default());
+                values.push(ValueSpellings::default());
                 values.len() - 1
             });
             if let Some(value) = values.get_mut(place) {
@@ -102,23 +102,23 @@ pub fn merged<'a, L: IntoIterator<Item = &'a str>>(
             }
         }
     }
-    let differ = |value: &Spelled<'_>| {
-        let first = value.ways.first().map(|(text, ..)| key(text));
-        value.ways.iter().any(|(text, ..)| Some(key(text)) != first)
+    let differ = |value: &ValueSpellings<'_>| {
+        let first = value.spellings.first().map(|(text, ..)| canonical_key(text));
+        value.spellings.iter().any(|(text, ..)| Some(canonical_key(text)) != first)
     };
-    if values.len() == 2 && has_words && alone && values.iter().any(differ) {
+    if values.len() == 2 && has_words && all_boolean && values.iter().any(differ) {
         return vec!["false", "true"];
     }
     let mut merged = Vec::with_capacity(values.len());
     for value in &values {
-        match value.are_apart() {
-            true => merged.extend(value.ways.iter().map(|(text, ..)| *text)),
+        match value.are_distinct() {
+            true => merged.extend(value.spellings.iter().map(|(text, ..)| *text)),
             false => {
                 // Ties go to the first spelling. Avoid forms like `1001.0`, which are artefacts of floating-point
                 // columns.
                 let rank =
                     |(text, count, _): &&(&str, usize, usize)| (!text.ends_with(".0"), *count);
-                let usual = value.ways.iter().rev().max_by_key(rank);
+                let usual = value.spellings.iter().rev().max_by_key(rank);
                 merged.extend(usual.map(|(text, ..)| *text));
             }
         }
@@ -130,8 +130,8 @@ pub fn merged<'a, L: IntoIterator<Item = &'a str>>(
 mod tests {
     use super::*;
 
-    fn of(lists: &[&[&'static str]]) -> Vec<&'static str> {
-        merged(lists.iter().map(|list| list.iter().copied()))
+    fn merge_lists(lists: &[&[&'static str]]) -> Vec<&'static str> {
+        merge_value_lists(lists.iter().map(|list| list.iter().copied()))
     }
 
     #[test]
@@ -170,20 +170,24 @@ mod tests {
             (&[&[], &["a", "b"]], &["a", "b"]),
             (&[], &[]),
         ] {
-            assert_eq!(of(lists), expected, "{lists:?}");
+            assert_eq!(merge_lists(lists), expected, "{lists:?}");
         }
     }
 
     #[test]
     fn a_careless_list_changes_nothing_for_the_others() {
-        assert_eq!(of(&[&["male"], &["male", "Male"]]), ["male"]);
-        assert_eq!(of(&[&["male", "Male"], &["Male", "male"], &["male"]]), ["male"]);
-        assert_eq!(of(&[&["a", "A"], &["A", "a"]]), ["a", "A"], "everybody tells them apart");
+        assert_eq!(merge_lists(&[&["male"], &["male", "Male"]]), ["male"]);
+        assert_eq!(merge_lists(&[&["male", "Male"], &["Male", "male"], &["male"]]), ["male"]);
+        assert_eq!(
+            merge_lists(&[&["a", "A"], &["A", "a"]]),
+            ["a", "A"],
+            "everybody tells them apart"
+        );
     }
 
     #[test]
     fn codes_that_somebody_has_beside_each_other_are_two() {
-        assert_eq!(of(&[&["01001"], &["1001", "01001"]]), ["01001", "1001"]);
-        assert_eq!(of(&[&["01001", "06037"], &["1001", "6037"]]), ["01001", "06037"]);
+        assert_eq!(merge_lists(&[&["01001"], &["1001", "01001"]]), ["01001", "1001"]);
+        assert_eq!(merge_lists(&[&["01001", "06037"], &["1001", "6037"]]), ["01001", "06037"]);
     }
 }

@@ -13,15 +13,15 @@ pub fn printable(text: &str) -> String {
 }
 
 /// Formats rows as lines, with numeric columns right-aligned and the others left-aligned.
-pub fn aligned(rows: &[Vec<String>], is_number: impl Fn(usize) -> bool) -> Vec<String> {
+pub fn align_columns(rows: &[Vec<String>], is_number: impl Fn(usize) -> bool) -> Vec<String> {
     let rows: Vec<Vec<String>> =
         rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
     let width = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at));
         cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
     };
-    let most = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..most).map(width).collect();
+    let column_count = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..column_count).map(width).collect();
     let line = |row: &Vec<String>| {
         let cells = row.iter().zip(&widths).enumerate().map(|(at, (cell, width))| {
             // Pad manually, because `format!` panics at widths above 65,535.
@@ -41,11 +41,14 @@ mod tests {
     fn columns_stand_below_each_other_and_no_cell_leaves_its_line() {
         let rows = [["port", "n"], ["J\nFK", "41"], ["\u{1b}[2J", "1,300"]];
         let rows = rows.map(|row| row.map(str::to_owned).to_vec());
-        assert_eq!(aligned(&rows, |at| at == 1), ["port      n", "J FK     41", " [2J  1,300"]);
-        assert_eq!(aligned(&rows, |_| false), ["port  n", "J FK  41", " [2J  1,300"]);
-        assert!(aligned(&[], |_| true).is_empty());
+        assert_eq!(
+            align_columns(&rows, |at| at == 1),
+            ["port      n", "J FK     41", " [2J  1,300"]
+        );
+        assert_eq!(align_columns(&rows, |_| false), ["port  n", "J FK  41", " [2J  1,300"]);
+        assert!(align_columns(&[], |_| true).is_empty());
         let long = "a".repeat(70_000);
         let rows = [vec![long.clone()], vec!["b".to_owned()]];
-        assert_eq!(aligned(&rows, |_| false), [&long, "b"]);
+        assert_eq!(align_columns(&rows, |_| false), [&long, "b"]);
     }
 }

@@ -20,14 +20,14 @@ use crate::accountant::{GaussianLimit, Price, RdpCurve, SampledNoise};
 use crate::error::DpError;
 use crate::mechanism::Release;
 
-pub use renyi::{SMALLEST_KEPT, conversion, order_for};
+pub use renyi::{MIN_RESERVED_SHARE, best_order, conversion_cost};
 pub use spent::{Spent, UNPRICED, round_up};
 
 /// Minimum delta of an account. Below it, a job's masking and cryptographic terms barely fit.
 pub const MIN_DELTA: f64 = 1e-9;
 
 /// Share of the spendable delta used to convert Renyi divergence when the account also uses Gaussian accounting.
-const SECOND: f64 = 0.05;
+const RENYI_DELTA_SHARE: f64 = 0.05;
 
 /// Relative tolerance for the effect of summation order. It exceeds the rounding error of any realistic account.
 const SLACK: f64 = 1e-12;
@@ -50,12 +50,12 @@ pub struct AccountTerms {
     /// The limit in Gaussian differential privacy. `None` for accounts that predate this method.
     pub gaussian: Option<GaussianLimit>,
     /// Share of delta that neither method spends. It covers the jobs' deductions from delta other than those for noise.
-    pub kept: f64,
+    pub reserved_delta_share: f64,
 }
 
 /// One of the two accounting methods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Count {
+pub enum AccountingMethod {
     /// By Gaussian differential privacy.
     Gaussian,
     /// By Renyi divergence at the account's order.
@@ -67,11 +67,11 @@ impl AccountTerms {
     /// order leaves anything to spend, or if epsilon is so large (above about 25) that the non-noise terms of a hundred
     /// jobs use up half of delta.
     pub fn new(epsilon: f64, delta: f64) -> Option<Self> {
-        let kept = kept_share(epsilon, delta)?;
-        let order = order_for(epsilon, renyi::spendable(delta, kept))?;
-        let gaussian = Some(first_count(epsilon, delta)?);
-        let terms = Self { epsilon, delta, order, rdp: 0.0, gaussian, kept };
-        Some(Self { rdp: terms.rdp_of(epsilon), ..terms })
+        let reserved_delta_share = reserved_share(epsilon, delta)?;
+        let order = best_order(epsilon, renyi::spendable_delta(delta, reserved_delta_share))?;
+        let gaussian = Some(initial_gaussian_limit(epsilon, delta)?);
+        let terms = Self { epsilon, delta, order, rdp: 0.0, gaussian, reserved_delta_share };
+        Some(Self { rdp: terms.rdp_for_epsilon(epsilon), ..terms })
     }
 
     /// Returns the terms with a lower epsilon, which strengthens the guarantee for all past and future releases.
@@ -81,7 +81,7 @@ impl AccountTerms {
         if epsilon.is_nan() || epsilon >= self.epsilon {
             return None;
         }
-        let rdp = self.rdp_of(epsilon).min(self.rdp);
+        let rdp = self.rdp_for_epsilon(epsilon).min(self.rdp);
         let gaussian = match &self.gaussian {
             Some(gaussian) => Some(gaussian.tightened(epsilon, self.gaussian_delta())?),
             None if rdp > 0.0 => None,
@@ -96,23 +96,26 @@ impl AccountTerms {
     #[must_use]
     pub fn joined(&self, other: &Self) -> Self {
         let (epsilon, delta) = (self.epsilon.min(other.epsilon), self.delta.min(other.delta));
-        let (order, kept) = (self.order.min(other.order), self.kept.max(other.kept));
+        let (order, reserved_delta_share) = (
+            self.order.min(other.order),
+            self.reserved_delta_share.max(other.reserved_delta_share),
+        );
         let gaussian = match (&self.gaussian, &other.gaussian) {
             (Some(one), Some(two)) => Some(one.covering(two)),
             (one, two) => one.or(*two),
         };
-        let joint = Self { epsilon, delta, order, rdp: 0.0, gaussian, kept };
+        let joint = Self { epsilon, delta, order, rdp: 0.0, gaussian, reserved_delta_share };
         let lower = |limit: GaussianLimit| {
             let nothing = GaussianLimit { mu_squared: 0.0, ..limit };
             limit.tightened(epsilon, joint.gaussian_delta()).unwrap_or(nothing)
         };
-        let rdp = joint.rdp_of(epsilon).min(self.rdp).min(other.rdp);
+        let rdp = joint.rdp_for_epsilon(epsilon).min(self.rdp).min(other.rdp);
         Self { rdp, gaussian: gaussian.map(lower), ..joint }
     }
 
     /// Whether these terms may replace those of an `account` that has already spent budget: the guarantee is at least
     /// as strong, and the spent amounts remain valid bounds.
-    pub fn continues(&self, account: &Self) -> bool {
+    pub fn can_replace(&self, account: &Self) -> bool {
         let gaussian = match (&self.gaussian, &account.gaussian) {
             (Some(limit), Some(old)) => limit.bounds(old) && limit.mu_squared <= old.mu_squared,
             // Renyi accounting would get all of the spendable delta, which is more than it had.
@@ -145,17 +148,17 @@ impl AccountTerms {
     pub fn share_of(&self, release: &Release) -> Result<f64, DpError> {
         let price = self.price(&release.rdp()?, Some(&release.continuous()?), 1);
         Ok(price.map_or(f64::INFINITY, |(rdp, price)| {
-            let gaussian = price.map_or(UNPRICED, |price| price.of(1));
-            self.part(&Spent::default(), &Spent { rdp, gaussian })
+            let gaussian = price.map_or(UNPRICED, |price| price.total_for(1));
+            self.share_of_remaining(&Spent::default(), &Spent { rdp, gaussian })
         }))
     }
 
     /// Returns the share of the budget remaining after `now` that `more` would consume, by the tighter method. A value
     /// above 1 does not fit.
-    pub fn part(&self, now: &Spent, more: &Spent) -> f64 {
-        let part = |now: f64, more: f64, most: f64| {
+    pub fn share_of_remaining(&self, now: &Spent, more: &Spent) -> f64 {
+        let part = |now: f64, more: f64, capacity: f64| {
             // Slightly stricter than the comparison in `method_with_room`.
-            let rest = most * (1.0 - 1e-9) - now;
+            let rest = capacity * (1.0 - 1e-9) - now;
             if rest > 0.0 { more / rest } else { f64::INFINITY }
         };
         let gaussian = |limit: GaussianLimit| part(now.gaussian, more.gaussian, limit.mu_squared);
@@ -164,28 +167,28 @@ impl AccountTerms {
     }
 
     /// Returns the first accounting method under which `more` fits in addition to `now`.
-    pub fn room(&self, now: &Spent, more: &Spent) -> Option<Count> {
-        let fits = |now: f64, more: f64, most: f64| (now + more) * (1.0 + SLACK) <= most;
+    pub fn method_with_room(&self, now: &Spent, more: &Spent) -> Option<AccountingMethod> {
+        let fits = |now: f64, more: f64, capacity: f64| (now + more) * (1.0 + SLACK) <= capacity;
         let gaussian = |limit: GaussianLimit| fits(now.gaussian, more.gaussian, limit.mu_squared);
         match self.gaussian.is_some_and(gaussian) {
-            true => Some(Count::Gaussian),
-            false => fits(now.rdp, more.rdp, self.rdp).then_some(Count::Renyi),
+            true => Some(AccountingMethod::Gaussian),
+            false => fits(now.rdp, more.rdp, self.rdp).then_some(AccountingMethod::Renyi),
         }
     }
 
     /// Whether `charged` is within the limit of `method`.
-    pub fn covers(&self, charged: &Spent, count: Count) -> bool {
-        match (count, &self.gaussian) {
-            (Count::Gaussian, Some(limit)) => charged.gaussian <= limit.mu_squared,
-            (Count::Gaussian, None) => false,
-            (Count::Renyi, _) => charged.rdp <= self.rdp * (1.0 + OVERRUN),
+    pub fn covers(&self, charged: &Spent, method: AccountingMethod) -> bool {
+        match (method, &self.gaussian) {
+            (AccountingMethod::Gaussian, Some(limit)) => charged.gaussian <= limit.mu_squared,
+            (AccountingMethod::Gaussian, None) => false,
+            (AccountingMethod::Renyi, _) => charged.rdp <= self.rdp * (1.0 + OVERRUN),
         }
     }
 
     /// Converts a spent amount to epsilon by the tighter method. Returns 0 if nothing is spent.
     pub fn epsilon_at(&self, spent: &Spent) -> f64 {
         let renyi = match spent.rdp > 0.0 {
-            true => (spent.rdp + conversion(self.order, self.renyi_delta())).next_up(),
+            true => (spent.rdp + conversion_cost(self.order, self.renyi_delta())).next_up(),
             false => 0.0,
         };
         match &self.gaussian {
@@ -196,7 +199,7 @@ impl AccountTerms {
 
     /// Returns the epsilon of an arbitrarily small release. At a fixed Renyi order, conversion for delta has a constant
     /// cost that the first release incurs. Gaussian differential privacy has no such cost.
-    pub fn least_epsilon(&self) -> f64 {
+    pub fn min_epsilon(&self) -> f64 {
         self.epsilon_at(&Spent { rdp: f64::MIN_POSITIVE, gaussian: f64::MIN_POSITIVE })
     }
 
@@ -208,37 +211,40 @@ impl AccountTerms {
     /// (epsilon, delta' + (1 + e^epsilon) D). This is evaluated at the account's epsilon limit, so it holds for any
     /// spending below it.
     pub fn delta_share(&self, additive: f64, distance: f64) -> f64 {
-        renyi::delta_share(self.epsilon, self.delta * self.kept, additive, distance)
+        renyi::delta_share(self.epsilon, self.delta * self.reserved_delta_share, additive, distance)
     }
 
     /// Returns the part of delta used by Gaussian accounting.
     fn gaussian_delta(&self) -> f64 {
-        renyi::spendable(self.delta, self.kept) * (1.0 - SECOND)
+        renyi::spendable_delta(self.delta, self.reserved_delta_share) * (1.0 - RENYI_DELTA_SHARE)
     }
 
     /// Returns the part of delta used by Renyi accounting, which is all of the spendable delta if there is no Gaussian
     /// limit.
     fn renyi_delta(&self) -> f64 {
-        let part = if self.gaussian.is_some() { SECOND } else { 1.0 };
-        renyi::spendable(self.delta, self.kept) * part
+        let part = if self.gaussian.is_some() { RENYI_DELTA_SHARE } else { 1.0 };
+        renyi::spendable_delta(self.delta, self.reserved_delta_share) * part
     }
 
     /// Converts an epsilon to Renyi divergence at the account's order. Returns 0 if conversion leaves nothing.
-    fn rdp_of(&self, epsilon: f64) -> f64 {
-        (epsilon - conversion(self.order, self.renyi_delta())).next_down().max(0.0)
+    fn rdp_for_epsilon(&self, epsilon: f64) -> f64 {
+        (epsilon - conversion_cost(self.order, self.renyi_delta())).next_down().max(0.0)
     }
 }
 
 /// Returns the Gaussian limit of a new account; see [`AccountTerms::new`]. The noise of jobs with a target epsilon
 /// depends on it, so any change here affects a value on which all parties of a job must agree.
-pub(crate) fn first_count(epsilon: f64, delta: f64) -> Option<GaussianLimit> {
-    let kept = kept_share(epsilon, delta)?;
-    GaussianLimit::new(epsilon, renyi::spendable(delta, kept) * (1.0 - SECOND))
+pub(crate) fn initial_gaussian_limit(epsilon: f64, delta: f64) -> Option<GaussianLimit> {
+    let reserved_delta_share = reserved_share(epsilon, delta)?;
+    GaussianLimit::new(
+        epsilon,
+        renyi::spendable_delta(delta, reserved_delta_share) * (1.0 - RENYI_DELTA_SHARE),
+    )
 }
 
-fn kept_share(epsilon: f64, delta: f64) -> Option<f64> {
-    let can_be = epsilon.is_finite() && (MIN_DELTA..1.0).contains(&delta);
-    if can_be { renyi::kept_share(epsilon, delta) } else { None }
+fn reserved_share(epsilon: f64, delta: f64) -> Option<f64> {
+    let is_valid = epsilon.is_finite() && (MIN_DELTA..1.0).contains(&delta);
+    if is_valid { renyi::reserved_share(epsilon, delta) } else { None }
 }
 
 #[cfg(test)]

@@ -7,49 +7,52 @@ use crate::accountant::functions::exp;
 use crate::accountant::orders;
 use crate::budget::{CRYPTO_ADVANTAGE, MASKING_FAILURE};
 
-/// Candidate shares of delta to withhold from conversion. The smallest that covers the terms of [`PLENTY`] jobs is
-/// used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
-const KEPT: [f64; 4] = [1e-3, 1e-2, 1e-1, 0.5];
+/// Candidate shares of delta to withhold from conversion. The smallest that covers the terms of [`SUPPORTED_JOBS`] jobs
+/// is used. Even half of delta costs only `ln 2 / (order - 1)` in epsilon.
+const RESERVED_SHARES: [f64; 4] = [1e-3, 1e-2, 1e-1, 0.5];
 
 /// The minimum share of delta withheld from conversion.
-pub const SMALLEST_KEPT: f64 = KEPT[0];
+pub const MIN_RESERVED_SHARE: f64 = RESERVED_SHARES[0];
 
 /// Number of jobs whose non-noise terms the reserved delta must cover.
-const PLENTY: f64 = 100.0;
+const SUPPORTED_JOBS: f64 = 100.0;
 
 /// Returns the share of the reserved delta that non-noise terms consume. A value above 1 does not fit. `additive` is
 /// the sum of failure probabilities. `distance`, between the real and ideal distributions, is multiplied by
 /// `1 + e^epsilon`.
-pub(super) fn delta_share(epsilon: f64, kept: f64, additive: f64, distance: f64) -> f64 {
+pub(super) fn delta_share(epsilon: f64, reserved: f64, additive: f64, distance: f64) -> f64 {
     let used = (1.0 + exp(epsilon)) * distance + additive;
-    used * (1.0 + 1e-12) / kept.next_down()
+    used * (1.0 + 1e-12) / reserved.next_down()
 }
 
 /// Returns the smallest candidate share that covers `SUPPORTED_JOBS` jobs.
-pub(super) fn kept_share(epsilon: f64, delta: f64) -> Option<f64> {
-    let (additive, distance) = (PLENTY * MASKING_FAILURE, PLENTY * CRYPTO_ADVANTAGE);
-    KEPT.into_iter().find(|kept| delta_share(epsilon, delta * kept, additive, distance) <= 1.0)
+pub(super) fn reserved_share(epsilon: f64, delta: f64) -> Option<f64> {
+    let (additive, distance) =
+        (SUPPORTED_JOBS * MASKING_FAILURE, SUPPORTED_JOBS * CRYPTO_ADVANTAGE);
+    RESERVED_SHARES
+        .into_iter()
+        .find(|reserved| delta_share(epsilon, delta * reserved, additive, distance) <= 1.0)
 }
 
 /// The part of delta that conversion may spend, rounded down.
-pub(super) fn spendable(delta: f64, kept: f64) -> f64 {
-    (delta * (1.0 - kept)).next_down()
+pub(super) fn spendable_delta(delta: f64, reserved: f64) -> f64 {
+    (delta * (1.0 - reserved)).next_down()
 }
 
 /// Returns the term that converting from Renyi order `a` to (epsilon, delta) adds: `ln((a-1)/a) - (ln delta + ln
 /// a)/(a-1)` (Canonne, Kamath, Steinke 2020, Proposition 12).
-pub fn conversion(order: u32, delta: f64) -> f64 {
+pub fn conversion_cost(order: u32, delta: f64) -> f64 {
     let a = f64::from(order);
     ((a - 1.0) / a).ln() - (delta.ln() + a.ln()) / (a - 1.0)
 }
 
 /// Returns the order that leaves the most budget for a Gaussian mechanism. Its Renyi divergence is proportional to `a`,
 /// so this order maximises `(epsilon - conversion) / a`.
-pub fn order_for(epsilon: f64, delta: f64) -> Option<u32> {
+pub fn best_order(epsilon: f64, delta: f64) -> Option<u32> {
     if !(epsilon.is_finite() && delta > 0.0 && delta < 1.0) {
         return None;
     }
-    let room = |a: u32| (epsilon - conversion(a, delta)) / f64::from(a);
+    let room = |a: u32| (epsilon - conversion_cost(a, delta)) / f64::from(a);
     let best = orders().iter().copied().max_by(|a, b| room(*a).total_cmp(&room(*b)))?;
     (room(best) > 0.0).then_some(best)
 }
@@ -60,9 +63,9 @@ mod tests {
 
     #[test]
     fn the_order_is_the_one_with_most_room() {
-        let order = order_for(4.0, 1e-6).unwrap();
-        let room = |a: u32| (4.0 - conversion(a, 1e-6)) / f64::from(a);
+        let order = best_order(4.0, 1e-6).unwrap();
+        let room = |a: u32| (4.0 - conversion_cost(a, 1e-6)) / f64::from(a);
         assert!(orders().iter().all(|other| room(*other) <= room(order)));
-        assert!(order_for(1e-9, 1e-6).is_none() && order_for(f64::NAN, 1e-6).is_none());
+        assert!(best_order(1e-9, 1e-6).is_none() && best_order(f64::NAN, 1e-6).is_none());
     }
 }

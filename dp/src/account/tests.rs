@@ -11,7 +11,7 @@ fn terms(epsilon: f64) -> AccountTerms {
 /// Returns the terms of an account that predates Gaussian accounting.
 fn renyi(epsilon: f64) -> AccountTerms {
     let new = terms(epsilon);
-    let rdp = epsilon - conversion(new.order, 1e-6 * (1.0 - new.kept));
+    let rdp = epsilon - conversion_cost(new.order, 1e-6 * (1.0 - new.reserved_delta_share));
     AccountTerms { gaussian: None, rdp, ..new }
 }
 
@@ -19,11 +19,15 @@ fn renyi(epsilon: f64) -> AccountTerms {
 fn a_share_of_delta_is_kept_for_what_is_no_noise() {
     for (delta, share) in [(1e-9, 0.1), (1e-8, 1e-2), (1e-6, 1e-3), (1e-5, 1e-3)] {
         let terms = AccountTerms::new(2.0, delta).unwrap();
-        let whole = 2.0 - conversion(terms.order, delta);
+        let whole = 2.0 - conversion_cost(terms.order, delta);
         assert!(terms.rdp < whole, "conversion spends all of delta {delta:e}");
         // e^-x of the difference in epsilon is the share of delta, to the power 1/(order - 1).
         let spent = ((terms.rdp - whole) * f64::from(terms.order - 1)).exp();
-        assert!((spent / SECOND - 1.0 + share).abs() < 1e-6 && terms.kept == share, "{delta:e}");
+        assert!(
+            (spent / RENYI_DELTA_SHARE - 1.0 + share).abs() < 1e-6
+                && terms.reserved_delta_share == share,
+            "{delta:e}"
+        );
         assert!(delta * share > 100.0 * MASKING_FAILURE);
         for all in [
             Spent { rdp: terms.rdp, gaussian: UNPRICED },
@@ -47,15 +51,25 @@ fn terms_that_hold_nothing_are_none() {
         assert!(AccountTerms::new(epsilon, delta).is_none(), "{epsilon} {delta:e}");
     }
     let large = terms(25.0);
-    assert!(large.kept > SMALLEST_KEPT && large.delta_share(0.0, CRYPTO_ADVANTAGE) < 1.0);
+    assert!(
+        large.reserved_delta_share > MIN_RESERVED_SHARE
+            && large.delta_share(0.0, CRYPTO_ADVANTAGE) < 1.0
+    );
 }
 
 #[test]
 fn a_lower_limit_leaves_room_for_the_other_terms() {
     // Under the original account terms, nine jobs used up the reserved half of delta.
-    let order = order_for(30.0, 5e-6).unwrap();
-    let rdp = 30.0 - conversion(order, 5e-6);
-    let old = AccountTerms { epsilon: 30.0, delta: 1e-5, order, rdp, gaussian: None, kept: 0.5 };
+    let order = best_order(30.0, 5e-6).unwrap();
+    let rdp = 30.0 - conversion_cost(order, 5e-6);
+    let old = AccountTerms {
+        epsilon: 30.0,
+        delta: 1e-5,
+        order,
+        rdp,
+        gaussian: None,
+        reserved_delta_share: 0.5,
+    };
     let nine = 9.0 * CRYPTO_ADVANTAGE;
     assert!(old.delta_share(0.0, nine) > 1.0);
     let new = old.tightened(20.0).unwrap();
@@ -63,7 +77,7 @@ fn a_lower_limit_leaves_room_for_the_other_terms() {
     let all = Spent { rdp: new.rdp, gaussian: 0.0 };
     assert!(new.epsilon_at(&all) <= 20.0 + 1e-12 && new.gaussian.is_none());
     assert!(old.tightened(30.0).is_none() && old.tightened(f64::NAN).is_none());
-    assert!(old.tightened(new.least_epsilon() * 0.99).is_none());
+    assert!(old.tightened(new.min_epsilon() * 0.99).is_none());
     assert!(AccountTerms::new(30.0, 1e-5).is_none(), "no such account is opened any more");
 }
 
@@ -72,16 +86,16 @@ fn an_account_has_room_while_either_count_has() {
     let terms = terms(4.0);
     let gaussian = terms.gaussian.unwrap().mu_squared;
     let of = |rdp: f64, share: f64| Spent { rdp: rdp * terms.rdp, gaussian: share * gaussian };
-    let room = |rdp, share| terms.room(&Spent::default(), &of(rdp, share));
-    assert_eq!(room(2.0, 0.9), Some(Count::Gaussian));
-    assert_eq!(room(0.9, 1.1), Some(Count::Renyi));
+    let room = |rdp, share| terms.method_with_room(&Spent::default(), &of(rdp, share));
+    assert_eq!(room(2.0, 0.9), Some(AccountingMethod::Gaussian));
+    assert_eq!(room(0.9, 1.1), Some(AccountingMethod::Renyi));
     assert_eq!(room(1.1, 1.1), None);
-    let part = |now: Spent, more: Spent| terms.part(&now, &more);
+    let part = |now: Spent, more: Spent| terms.share_of_remaining(&now, &more);
     assert!((part(Spent::default(), of(0.9, 0.1)) - 0.1).abs() < 1e-6);
     assert!((part(of(0.5, 2.0), of(0.1, 0.1)) - 0.2).abs() < 1e-6);
     assert!(part(of(1.0, 1.0), of(0.1, 0.1)) > 1.0);
     // The first release has no fixed overhead, unlike accounting at a single Renyi order.
-    assert!(terms.least_epsilon() < 1e-9 && renyi(4.0).least_epsilon() > 1.0);
+    assert!(terms.min_epsilon() < 1e-9 && renyi(4.0).min_epsilon() > 1.0);
     let lower = terms.tightened(1.0).unwrap();
     assert!(lower.gaussian.unwrap().mu_squared < 0.1 * gaussian && lower.rdp == 0.0);
     assert!(terms.tightened(4.0).is_none() && terms.tightened(-1.0).is_none());
@@ -93,7 +107,7 @@ fn joint_terms_hold_no_more_than_either_and_bound_the_amounts_of_both() {
     let accounts = [terms(4.0), terms(3.0), terms(8.0), renyi(4.0), renyi(6.0), tight];
     for (one, two) in accounts.iter().flat_map(|one| accounts.iter().map(move |two| (one, two))) {
         let joint = one.joined(two);
-        assert!(joint.continues(one) && joint.continues(two), "{one:?} {two:?}");
+        assert!(joint.can_replace(one) && joint.can_replace(two), "{one:?} {two:?}");
         assert_eq!(joint.epsilon, one.epsilon.min(two.epsilon));
         assert_eq!(joint.gaussian.is_none(), one.gaussian.is_none() && two.gaussian.is_none());
         // Spending from either account gives at least the same epsilon under the joint terms.
@@ -110,8 +124,10 @@ fn joint_terms_hold_no_more_than_either_and_bound_the_amounts_of_both() {
     assert_eq!(renyi(4.0).joined(&renyi(4.0)).order, terms(4.0).order);
     // Terms that cannot replace an account's current terms.
     let (four, old) = (terms(4.0), renyi(4.0));
-    assert!(!terms(5.0).continues(&four) && !old.continues(&four) && !terms(3.0).continues(&four));
-    assert!(!AccountTerms { rdp: 2.0 * old.rdp, ..old }.continues(&old));
+    assert!(
+        !terms(5.0).can_replace(&four) && !old.can_replace(&four) && !terms(3.0).can_replace(&four)
+    );
+    assert!(!AccountTerms { rdp: 2.0 * old.rdp, ..old }.can_replace(&old));
 }
 
 /// A query is a single release without subsampling, whose cost is exact.

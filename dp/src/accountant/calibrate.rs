@@ -4,10 +4,10 @@ use super::convert::epsilon;
 use super::curve::RdpCurve;
 use super::gaussian::subsampled_gaussian;
 pub use super::gaussian::{MAX_NOISE_MULTIPLIER, MIN_NOISE_MULTIPLIER};
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Relative width at which the bisection stops.
-const WIDTH: f64 = 1e-7;
+const BISECTION_TOLERANCE: f64 = 1e-7;
 
 /// Noise multiplier z, rounded upwards, so that `fixed` plus `steps` releases at sampling rate `q`
 /// cost at most `target_epsilon` at `delta`.
@@ -28,7 +28,7 @@ pub fn calibrate(
     q: f64,
     correction: &RdpCurve,
 ) -> Result<f64, DpError> {
-    in_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
+    check_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
     if steps == 0 {
         return Err(DpError::parameter("steps", steps, "at least 1"));
     }
@@ -49,7 +49,7 @@ pub fn calibrate(
         high = low;
         low /= 2.0;
     }
-    while high - low > WIDTH * high {
+    while high - low > BISECTION_TOLERANCE * high {
         let middle = low + (high - low) / 2.0;
         if cost(middle)? <= target_epsilon {
             high = middle;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::curve::RdpCurve;
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// An (epsilon, delta) guarantee and the order that gave it.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct Epsilon {
 /// # Errors
 /// If `delta` is not in (0, 1).
 pub fn epsilon(curve: &RdpCurve, delta: f64) -> Result<Epsilon, DpError> {
-    in_range("delta", delta, f64::MIN_POSITIVE, 1.0 - f64::EPSILON, "in (0, 1)")?;
+    check_range("delta", delta, f64::MIN_POSITIVE, 1.0 - f64::EPSILON, "in (0, 1)")?;
     let mut best = Epsilon { epsilon: f64::MAX, delta, order: 2 };
     for (order, rdp) in curve.iter() {
         let epsilon = at_order(rdp, order, delta);

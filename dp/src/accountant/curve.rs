@@ -22,12 +22,12 @@ impl RdpCurve {
     /// The curve of `k` releases, each with this curve.
     #[must_use]
     pub fn times(&self, k: u32) -> Self {
-        Self(self.0.map(|v| up(v * f64::from(k))))
+        Self(self.0.map(|v| round_up(v * f64::from(k))))
     }
 
     /// Returns the maximum of both curves at each order.
     #[must_use]
-    pub fn larger(&self, other: &Self) -> Self {
+    pub fn pointwise_max(&self, other: &Self) -> Self {
         let mut larger = self.clone();
         larger.0.iter_mut().zip(&other.0).for_each(|(value, other)| *value = value.max(*other));
         larger
@@ -78,7 +78,7 @@ impl AddAssign<&RdpCurve> for RdpCurve {
         for (v, o) in self.0.iter_mut().zip(&other.0) {
             // Adding an exact zero needs no rounding and must not change the curve.
             if *o != 0.0 {
-                *v = if *v == 0.0 { *o } else { up(*v + o) };
+                *v = if *v == 0.0 { *o } else { round_up(*v + o) };
             }
         }
     }
@@ -108,7 +108,7 @@ impl TryFrom<Vec<f64>> for RdpCurve {
 }
 
 /// Returns the next larger finite number. Zero stays zero.
-fn up(v: f64) -> f64 {
+fn round_up(v: f64) -> f64 {
     if v == 0.0 { 0.0 } else { v.next_up().min(f64::MAX) }
 }
 

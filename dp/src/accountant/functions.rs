@@ -12,7 +12,7 @@ const LN_2_HIGH: f64 = 6.931_471_803_691_238e-1;
 const LN_2_LOW: f64 = 1.908_214_929_270_587_7e-10;
 
 /// `1 / n!` from n = 14 down to 2: beyond, the series is below 1e-19 of its first term.
-const FACTORIALS: [f64; 13] = [
+const INVERSE_FACTORIALS: [f64; 13] = [
     1.0 / 87_178_291_200.0,
     1.0 / 6_227_020_800.0,
     1.0 / 479_001_600.0,
@@ -29,7 +29,7 @@ const FACTORIALS: [f64; 13] = [
 ];
 
 /// Mask of the mantissa bits of an `f64`.
-const FRACTION: u64 = (1 << 52) - 1;
+const MANTISSA_MASK: u64 = (1 << 52) - 1;
 
 /// `e^x`.
 #[inline]
@@ -46,12 +46,12 @@ pub(crate) fn exp(x: f64) -> f64 {
     let rest = (x - f64::from(power) * LN_2_HIGH) - f64::from(power) * LN_2_LOW;
     // Scale in two steps, because a single power of two cannot reach either end of the range.
     let half = power >> 1;
-    (1.0 + series(rest)) * power_of_two(half) * power_of_two(power - half)
+    (1.0 + exp_m1_series(rest)) * power_of_two(half) * power_of_two(power - half)
 }
 
 /// Computes `e^x - 1`, accurately even near zero.
 pub(crate) fn exp_m1(x: f64) -> f64 {
-    if x.abs() < LN_2 / 2.0 { series(x) } else { exp(x) - 1.0 }
+    if x.abs() < LN_2 / 2.0 { exp_m1_series(x) } else { exp(x) - 1.0 }
 }
 
 /// The natural logarithm.
@@ -65,32 +65,32 @@ pub(crate) fn ln(x: f64) -> f64 {
     }
     // Scale subnormal numbers into the normal range.
     let (x, scaled) = if x < f64::MIN_POSITIVE { (x * TWO_54, 54.0) } else { (x, 0.0) };
-    let (mut exponent, mut part) = ((x.to_bits() >> 52) as f64 - 1023.0 - scaled, fraction(x));
+    let (mut exponent, mut part) = ((x.to_bits() >> 52) as f64 - 1023.0 - scaled, significand(x));
     if part > SQRT_2 {
         (exponent, part) = (exponent + 1.0, part / 2.0);
     }
-    exponent * LN_2_HIGH + (area((part - 1.0) / (part + 1.0)) + exponent * LN_2_LOW)
+    exponent * LN_2_HIGH + (twice_atanh((part - 1.0) / (part + 1.0)) + exponent * LN_2_LOW)
 }
 
 /// Computes `ln(1 + x)`, accurately even near zero.
 pub(crate) fn ln_1p(x: f64) -> f64 {
-    if (-0.29..0.41).contains(&x) { area(x / (2.0 + x)) } else { ln(1.0 + x) }
+    if (-0.29..0.41).contains(&x) { twice_atanh(x / (2.0 + x)) } else { ln(1.0 + x) }
 }
 
 /// The largest power of two that is not above a positive number.
 pub(crate) fn power_of_two_below(x: f64) -> f64 {
-    f64::from_bits(x.to_bits() & !FRACTION)
+    f64::from_bits(x.to_bits() & !MANTISSA_MASK)
 }
 
 const TWO_54: f64 = (1_u64 << 54) as f64;
 
 /// `e^r - 1` for `|r| <= ln 2 / 2`.
-fn series(r: f64) -> f64 {
-    r + r * r * FACTORIALS.iter().fold(0.0, |sum, factor| sum * r + factor)
+fn exp_m1_series(r: f64) -> f64 {
+    r + r * r * INVERSE_FACTORIALS.iter().fold(0.0, |sum, factor| sum * r + factor)
 }
 
 /// `ln((1 + s) / (1 - s)) = 2 (s + s^3/3 + s^5/5 + ...)` for `|s| <= 0.172`.
-fn area(s: f64) -> f64 {
+fn twice_atanh(s: f64) -> f64 {
     let square = s * s;
     let rest = (1..=11).rev().fold(0.0, |sum, n| (sum + 1.0 / f64::from(2 * n + 1)) * square);
     2.0 * s + 2.0 * s * rest
@@ -102,8 +102,8 @@ fn power_of_two(n: i32) -> f64 {
 }
 
 /// Returns the significand of a positive number, in [1, 2).
-fn fraction(x: f64) -> f64 {
-    f64::from_bits((x.to_bits() & FRACTION) | 1.0_f64.to_bits())
+fn significand(x: f64) -> f64 {
+    f64::from_bits((x.to_bits() & MANTISSA_MASK) | 1.0_f64.to_bits())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 
 use super::curve::RdpCurve;
 use super::log_binomial::{LN_BINOMIAL_ERROR, ln_binomial};
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Minimum noise multiplier. Below it, the results are meaningless.
 pub const MIN_NOISE_MULTIPLIER: f64 = 0.01;
@@ -15,16 +15,16 @@ pub const MIN_NOISE_MULTIPLIER: f64 = 0.01;
 pub const MAX_NOISE_MULTIPLIER: f64 = 1e9;
 
 /// Relative error allowed for every product and function in a term's logarithm.
-const TERM_RELATIVE: f64 = 8.0 * f64::EPSILON;
+const TERM_RELATIVE_ERROR: f64 = 8.0 * f64::EPSILON;
 /// Absolute error allowed for a term's logarithm and for the sum of at most 1023 terms.
-const TERM_ABSOLUTE: f64 = LN_BINOMIAL_ERROR + 1e-12;
+const TERM_ABSOLUTE_ERROR: f64 = LN_BINOMIAL_ERROR + 1e-12;
 
 /// Cached curves, keyed by the bits of the sampling rate and noise multiplier. A plan needs dozens, and every agency in
 /// a simulation derives the same plan.
-static KNOWN: Mutex<BTreeMap<(u64, u64), RdpCurve>> = Mutex::new(BTreeMap::new());
+static CURVE_CACHE: Mutex<BTreeMap<(u64, u64), RdpCurve>> = Mutex::new(BTreeMap::new());
 
 /// Maximum number of cached curves, of 1.5 kB each.
-const MOST_KNOWN: usize = 1024;
+const MAX_CACHED_CURVES: usize = 1024;
 
 /// Curve of one release with Poisson sampling rate `q` in (0, 1] and the given noise multiplier `z`.
 ///
@@ -38,30 +38,30 @@ const MOST_KNOWN: usize = 1024;
 /// # Errors
 /// If `q` is outside (0, 1] or the noise multiplier outside [0.01, 1e9].
 pub fn subsampled_gaussian(q: f64, noise_multiplier: f64) -> Result<RdpCurve, DpError> {
-    in_range("sampling_rate", q, f64::MIN_POSITIVE, 1.0, "in (0, 1]")?;
+    check_range("sampling_rate", q, f64::MIN_POSITIVE, 1.0, "in (0, 1]")?;
     let (low, high) = (MIN_NOISE_MULTIPLIER, MAX_NOISE_MULTIPLIER);
-    in_range("noise_multiplier", noise_multiplier, low, high, "between 0.01 and 1e9")?;
+    check_range("noise_multiplier", noise_multiplier, low, high, "between 0.01 and 1e9")?;
     let variance = noise_multiplier * noise_multiplier;
     if q == 1.0 {
         let full = |a: u32| f64::from(a) / (2.0 * variance) * (1.0 + 4.0 * f64::EPSILON);
         return Ok(RdpCurve::from_fn(full));
     }
     let key = (q.to_bits(), noise_multiplier.to_bits());
-    if let Some(curve) = KNOWN.lock().ok().and_then(|known| known.get(&key).cloned()) {
+    if let Some(curve) = CURVE_CACHE.lock().ok().and_then(|cache| cache.get(&key).cloned()) {
         return Ok(curve);
     }
-    let curve = sampled(q, variance);
-    if let Ok(mut known) = KNOWN.lock() {
-        if known.len() >= MOST_KNOWN {
-            known.clear();
+    let curve = compute_subsampled_curve(q, variance);
+    if let Ok(mut cache) = CURVE_CACHE.lock() {
+        if cache.len() >= MAX_CACHED_CURVES {
+            cache.clear();
         }
-        known.insert(key, curve.clone());
+        cache.insert(key, curve.clone());
     }
     Ok(curve)
 }
 
 /// The curve for a rate below 1 and the square of the noise multiplier.
-fn sampled(q: f64, variance: f64) -> RdpCurve {
+fn compute_subsampled_curve(q: f64, variance: f64) -> RdpCurve {
     // ln(exp(y) - 1) for y = i(i-1)/(2 z^2) does not depend on the order.
     let growth: Vec<f64> = (0..=1024_u32)
         .map(|i| ln_expm1(f64::from(i) * (f64::from(i) - 1.0) / (2.0 * variance)))
@@ -74,7 +74,9 @@ fn sampled(q: f64, variance: f64) -> RdpCurve {
             let parts =
                 [ln_binomial(a, i), f64::from(a - i) * ln_rest, f64::from(i) * ln_q, *growth];
             let magnitude: f64 = parts.iter().map(|p| p.abs()).sum();
-            terms.push(parts.iter().sum::<f64>() + TERM_ABSOLUTE + TERM_RELATIVE * magnitude);
+            terms.push(
+                parts.iter().sum::<f64>() + TERM_ABSOLUTE_ERROR + TERM_RELATIVE_ERROR * magnitude,
+            );
         }
         let ln_x = log_sum_exp(&terms);
         ln_one_plus_exp(ln_x) * (1.0 + 8.0 * f64::EPSILON) / (f64::from(a) - 1.0)

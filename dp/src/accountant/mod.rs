@@ -20,9 +20,7 @@ pub use convert::{Epsilon, epsilon};
 pub use curve::RdpCurve;
 pub use gaussian::{discrete_correction, subsampled_gaussian};
 pub use orders::{ORDERS, orders};
-pub use pld::{
-    GaussianLimit, LossMechanism, PLD_LABEL, Price, SampledNoise, WholeLoss, pld_epsilon,
-};
+pub use pld::{GaussianLimit, JobLoss, LossMechanism, PLD_LABEL, Price, SampledNoise, pld_epsilon};
 pub use solve::{epsilon_for_noise, max_sampling_rate, max_steps};
 
 /// Name of the accountant as published in statements.

@@ -5,12 +5,12 @@
 use super::convert::{Epsilon, epsilon};
 use super::curve::RdpCurve;
 use super::gaussian::subsampled_gaussian;
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Relative width at which a bisection stops.
-const WIDTH: f64 = 1e-7;
+const BISECTION_TOLERANCE: f64 = 1e-7;
 /// Lower end of the search for a sampling rate.
-const LEAST_RATE: f64 = 1e-9;
+const MIN_SAMPLING_RATE: f64 = 1e-9;
 
 /// Epsilon, rounded upwards, of `fixed` plus `steps` releases at sampling rate `q` and noise
 /// multiplier `z`: the inverse of [`calibrate`](super::calibrate). `fixed` is the curve of everything
@@ -43,7 +43,7 @@ pub fn max_steps(
     z: f64,
     correction: &RdpCurve,
 ) -> Result<u32, DpError> {
-    in_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
+    check_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
     let step = &subsampled_gaussian(q, z)? + correction;
     let fits = |steps: u32| -> Result<bool, DpError> {
         Ok(epsilon(&(fixed + &step.times(steps)), delta)?.epsilon <= target_epsilon)
@@ -81,18 +81,18 @@ pub fn max_sampling_rate(
     z: f64,
     correction: &RdpCurve,
 ) -> Result<f64, DpError> {
-    in_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
+    check_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
     let cost = |q: f64| Ok(epsilon_for_noise(z, delta, fixed, steps, q, correction)?.epsilon);
     if cost(1.0)? <= target_epsilon {
         return Ok(1.0);
     }
-    let floor = cost(LEAST_RATE)?;
+    let floor = cost(MIN_SAMPLING_RATE)?;
     if floor > target_epsilon {
         return Err(DpError::Unreachable { target: target_epsilon, delta, floor });
     }
     // Bisect geometrically, because rates span nine orders of magnitude.
-    let (mut low, mut high) = (LEAST_RATE, 1.0_f64);
-    while high > low * (1.0 + WIDTH) {
+    let (mut low, mut high) = (MIN_SAMPLING_RATE, 1.0_f64);
+    while high > low * (1.0 + BISECTION_TOLERANCE) {
         let middle = (low * high).sqrt();
         if cost(middle)? <= target_epsilon { low = middle } else { high = middle }
     }

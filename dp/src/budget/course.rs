@@ -6,7 +6,7 @@ use crate::error::DpError;
 
 /// Computes a job's epsilon after some of its releases, at the delta that remains for its noise.
 #[derive(Debug, Clone)]
-pub struct Course {
+pub struct RunningEpsilon {
     delta: f64,
     kinds: Vec<Kind>,
     /// With the loss-distribution accountant: the whole job's epsilon, and the limit under which releases are priced.
@@ -33,7 +33,7 @@ impl JobPrivacy {
     ///
     /// # Errors
     /// From the accountant.
-    pub fn course(&self, delta: f64) -> Result<Course, DpError> {
+    pub fn running_epsilon(&self, delta: f64) -> Result<RunningEpsilon, DpError> {
         let whole = match self.accountant {
             Accountant::Renyi => None,
             Accountant::Losses => {
@@ -50,11 +50,11 @@ impl JobPrivacy {
             Ok(Kind { name: planned.kind.clone(), planned: count, part: planned.part, cost })
         });
         let kinds = kinds.collect::<Result<_, DpError>>()?;
-        Ok(Course { delta, kinds, whole })
+        Ok(RunningEpsilon { delta, kinds, whole })
     }
 }
 
-impl Course {
+impl RunningEpsilon {
     /// Returns epsilon, rounded upwards, after `count(kind)` releases of each kind.
     ///
     /// # Errors
@@ -65,16 +65,16 @@ impl Course {
         for Kind { name, planned, part, cost } in &self.kinds {
             let count = count(name);
             all &= count >= *planned;
-            for ((unit, curve), paid) in Part::APART.iter().zip(&mut curves).zip(&mut paid) {
+            for ((unit, curve), paid) in Part::DISJOINT.iter().zip(&mut curves).zip(&mut paid) {
                 match cost {
-                    _ if !part.tells_of(*unit) => {}
+                    _ if !part.includes(*unit) => {}
                     Cost::Curve(each) => *curve += &each.times(count),
-                    Cost::Price(price) => *paid = f64::next_up(*paid + price.of(count)),
+                    Cost::Price(price) => *paid = f64::next_up(*paid + price.total_for(count)),
                 }
             }
         }
         let [(curve, paid), (other, more)] = [(&curves[0], paid[0]), (&curves[1], paid[1])];
-        let (curve, paid) = (curve.larger(other), paid.max(more));
+        let (curve, paid) = (curve.pointwise_max(other), paid.max(more));
         match &self.whole {
             None => Ok(epsilon(&curve, self.delta)?.epsilon),
             Some((whole, _)) if all => Ok(*whole),
@@ -94,7 +94,7 @@ mod tests {
         for accountant in [Accountant::Renyi, Accountant::Losses] {
             let job = JobPrivacy { accountant, ..example(20, 17, 2) };
             let guarantee = job.guarantee(super::super::Adversary::Colluders).unwrap();
-            let course = job.course(guarantee.delta_terms.remaining).unwrap();
+            let course = job.running_epsilon(guarantee.delta_terms.remaining).unwrap();
             let (mut last, all) = (0.0, job.main.count);
             for count in [0, 1, 10, 100, 200, all - 1, all] {
                 let epsilon = course.epsilon(|_| count).unwrap();

@@ -1,6 +1,6 @@
 //! A numerical estimate of a job's epsilon, reported alongside the bound and never charged.
 
-use super::{Adversary, JobPrivacy, Part, Planned};
+use super::{Adversary, JobPrivacy, Part, ReleaseSeries};
 use crate::accountant::{LossMechanism, pld_epsilon};
 use crate::error::DpError;
 use crate::mechanism::discrete_sum_tau;
@@ -19,7 +19,7 @@ impl JobPrivacy {
         let bound = self.guarantee(adversary)?;
         let delta = bound.delta_terms.remaining;
         let of_unit = |unit| self.estimate_for(unit, adversary, delta);
-        let estimates = self.units().map(of_unit).collect::<Result<Vec<f64>, _>>()?;
+        let estimates = self.unit_parts().map(of_unit).collect::<Result<Vec<f64>, _>>()?;
         // A bound from loss distributions is about as tight as the estimate, which may slightly exceed it.
         Ok(estimates.into_iter().fold(0.0, f64::max).min(bound.epsilon.epsilon))
     }
@@ -27,8 +27,8 @@ impl JobPrivacy {
     /// Returns the estimate for the releases that use a unit in the part `unit`.
     fn estimate_for(&self, unit: Part, adversary: Adversary, delta: f64) -> Result<f64, DpError> {
         let (mut uses, mut discrete) = (Vec::new(), 0.0);
-        let telling = self.releases().filter(|planned| planned.part.tells_of(unit));
-        for Planned { release, count, .. } in telling {
+        let relevant = self.releases().filter(|planned| planned.part.includes(unit));
+        for ReleaseSeries { release, count, .. } in relevant {
             let shares = adversary.honest_shares(release);
             let noise_multiplier = release.noise_multiplier_with(shares)?;
             let sampling_rate = release.parameters.sampling_rate;
@@ -59,7 +59,8 @@ mod tests {
             assert!(estimate > last);
             last = estimate;
         }
-        let others = vec![Planned { kind: "statistics".into(), count: 9, ..job.main.clone() }];
+        let others =
+            vec![ReleaseSeries { kind: "statistics".into(), count: 9, ..job.main.clone() }];
         let more = JobPrivacy { others, ..job.clone() };
         let of = |job: &JobPrivacy| job.pld_estimate(Adversary::Colluders).unwrap();
         assert!(of(&more) > of(&job));

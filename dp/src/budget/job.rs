@@ -1,9 +1,9 @@
 //! Composition of a whole job, and its guarantee.
 
-use super::noise::Noise;
+use super::noise::NoiseAccounting;
 use super::{
     Accountant, Adversary, CRYPTO_ADVANTAGE, DeltaTerms, Guarantee, JobPrivacy, MASKING_FAILURE,
-    Part, Planned,
+    Part, ReleaseSeries,
 };
 use crate::accountant::functions::exp;
 use crate::accountant::{Epsilon, RdpCurve};
@@ -12,26 +12,28 @@ use crate::mechanism::Release;
 
 impl JobPrivacy {
     /// Creates a job with releases of one kind.
-    pub fn of(kind: &str, release: Release, count: u32, delta: f64) -> Self {
-        let main = Planned { kind: kind.to_owned(), release, count, part: Part::default() };
+    pub fn new(kind: &str, release: Release, count: u32, delta: f64) -> Self {
+        let main = ReleaseSeries { kind: kind.to_owned(), release, count, part: Part::default() };
         Self { others: Vec::new(), main, delta, accountant: Accountant::default() }
     }
 
     /// Each kind of release, in the order in which costs are added up and statements name them.
-    pub fn releases(&self) -> impl Iterator<Item = &Planned> {
+    pub fn releases(&self) -> impl Iterator<Item = &ReleaseSeries> {
         self.others.iter().chain([&self.main])
     }
 
     /// Releases of a kind, if the job has any.
-    pub fn release(&self, kind: &str) -> Option<&Planned> {
+    pub fn release(&self, kind: &str) -> Option<&ReleaseSeries> {
         self.releases().find(|planned| planned.kind == kind)
     }
 
     /// Returns the job with different release counts. Auxiliary kinds with a count of zero are dropped.
     #[must_use]
     pub fn with_counts(&self, count: impl Fn(&str) -> u32) -> Self {
-        let counted =
-            |planned: &Planned| Planned { count: count(&planned.kind), ..planned.clone() };
+        let counted = |planned: &ReleaseSeries| ReleaseSeries {
+            count: count(&planned.kind),
+            ..planned.clone()
+        };
         let others = self.others.iter().map(counted).filter(|planned| planned.count > 0).collect();
         Self { others, main: counted(&self.main), ..*self }
     }
@@ -49,20 +51,20 @@ impl JobPrivacy {
     /// # Errors
     /// As [`JobPrivacy::rdp`].
     pub fn rdp_against(&self, adversary: Adversary) -> Result<RdpCurve, DpError> {
-        let mut totals: Vec<_> = self.units().map(|unit| (unit, RdpCurve::zero())).collect();
-        for Planned { release, count, part, .. } in self.releases() {
+        let mut totals: Vec<_> = self.unit_parts().map(|unit| (unit, RdpCurve::zero())).collect();
+        for ReleaseSeries { release, count, part, .. } in self.releases() {
             let all = release.rdp_with_honest(adversary.honest_shares(release))?.times(*count);
-            for (_, total) in totals.iter_mut().filter(|(unit, _)| part.tells_of(*unit)) {
+            for (_, total) in totals.iter_mut().filter(|(unit, _)| part.includes(*unit)) {
                 *total += &all;
             }
         }
-        Ok(totals.iter().fold(RdpCurve::zero(), |larger, (_, total)| larger.larger(total)))
+        Ok(totals.iter().fold(RdpCurve::zero(), |larger, (_, total)| larger.pointwise_max(total)))
     }
 
     /// Returns the parts to which a unit can belong. One part suffices if every release uses all units.
-    pub(super) fn units(&self) -> impl Iterator<Item = Part> + use<> {
-        let apart = self.releases().any(|planned| !planned.part.is_all());
-        Part::APART.into_iter().take(if apart { Part::APART.len() } else { 1 })
+    pub(super) fn unit_parts(&self) -> impl Iterator<Item = Part> + use<> {
+        let is_partitioned = self.releases().any(|planned| !planned.part.is_all());
+        Part::DISJOINT.into_iter().take(if is_partitioned { Part::DISJOINT.len() } else { 1 })
     }
 
     /// Returns the epsilon that the budget ledger records: against the aggregator with the tolerated colluders.
@@ -83,7 +85,7 @@ impl JobPrivacy {
     /// As [`JobPrivacy::rdp`], or [`DpError::DeltaExhausted`] if the terms exceed delta (then no
     /// guarantee can be stated against this adversary).
     pub fn guarantee(&self, adversary: Adversary) -> Result<Guarantee, DpError> {
-        let noise = Noise::of(self, adversary)?;
+        let noise = NoiseAccounting::new(self, adversary)?;
         let distance = self.sampler_distance(adversary)?;
         let (masking, advantage) =
             if adversary.relies_on_masking(self.main.release.parameters.noise) {
@@ -119,13 +121,13 @@ impl JobPrivacy {
 
     /// Returns the epsilon of the noise alone against the tolerated colluders, without deductions from delta.
     pub(super) fn noise_epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
-        Noise::of(self, Adversary::Colluders)?.epsilon(delta)
+        NoiseAccounting::new(self, Adversary::Colluders)?.epsilon(delta)
     }
 
     /// Total variation between the job's real and ideal honest noise: `sum count * h * d * TV`.
     fn sampler_distance(&self, adversary: Adversary) -> Result<f64, DpError> {
         let mut total = 0.0;
-        for Planned { release, count, .. } in self.releases() {
+        for ReleaseSeries { release, count, .. } in self.releases() {
             let shares = f64::from(adversary.honest_shares(release));
             let samples = f64::from(*count) * shares * release.parameters.dimension as f64;
             total += samples * release.sampler_variation()?;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::accountant::Epsilon;
 use crate::mechanism::{NoiseScope, Release};
 
-pub use course::Course;
+pub use course::RunningEpsilon;
 pub use noise::Accountant;
 pub use part::Part;
 
@@ -50,7 +50,7 @@ impl Adversary {
 
     /// Returns the description that is displayed with an epsilon.
     #[must_use]
-    pub fn in_words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Observer => "the public, however many agencies survive",
             Self::Public => "the public, if every agency survives",
@@ -61,7 +61,7 @@ impl Adversary {
     }
 
     /// Returns the adversaries that a statement of this format lists.
-    pub(crate) fn of_format(format: u32) -> [Self; 4] {
+    pub(crate) fn for_format(format: u32) -> [Self; 4] {
         match format {
             1 => [Self::Public, Self::Aggregator, Self::Colluders, Self::EverybodyElse],
             _ => Self::ALL,
@@ -91,7 +91,7 @@ impl Adversary {
 
 /// Releases of one kind that a job plans.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Planned {
+pub struct ReleaseSeries {
     /// The caller's label for this kind of release. It appears in statements and affects no computation.
     pub kind: String,
     /// The mechanism of each release.
@@ -106,9 +106,9 @@ pub struct Planned {
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobPrivacy {
     /// The auxiliary releases, whose noise is fixed.
-    pub others: Vec<Planned>,
+    pub others: Vec<ReleaseSeries>,
     /// The job's main releases. Their noise is calibrated to the target epsilon, if there is one.
-    pub main: Planned,
+    pub main: ReleaseSeries,
     /// Target delta of the whole job.
     pub delta: f64,
     /// The accountant that computes epsilon.

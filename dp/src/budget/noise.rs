@@ -2,10 +2,8 @@
 
 use std::cell::OnceCell;
 
-use super::{Adversary, JobPrivacy, Part, Planned};
-use crate::accountant::{
-    ACCOUNTANT_NAME, ACCOUNTANT_VERSION, Epsilon, RdpCurve, WholeLoss, epsilon,
-};
+use super::{Adversary, JobPrivacy, Part, ReleaseSeries};
+use crate::accountant::{ACCOUNTANT_NAME, ACCOUNTANT_VERSION, Epsilon, JobLoss, RdpCurve, epsilon};
 use crate::error::DpError;
 
 /// The method that computes epsilon from a job's releases.
@@ -31,35 +29,35 @@ impl Accountant {
     }
 
     /// Finds an accountant by its published name.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|accountant| accountant.name() == name)
     }
 }
 
 /// The releases of a job against one adversary.
-pub(super) struct Noise<'a> {
+pub(super) struct NoiseAccounting<'a> {
     job: &'a JobPrivacy,
     adversary: Adversary,
     /// For each part to which a unit can belong, the loss of the releases that use it.
-    losses: Option<Vec<WholeLoss>>,
+    losses: Option<Vec<JobLoss>>,
     curve: OnceCell<RdpCurve>,
 }
 
-impl<'a> Noise<'a> {
-    pub(super) fn of(job: &'a JobPrivacy, adversary: Adversary) -> Result<Self, DpError> {
+impl<'a> NoiseAccounting<'a> {
+    pub(super) fn new(job: &'a JobPrivacy, adversary: Adversary) -> Result<Self, DpError> {
         let losses = match job.accountant {
             Accountant::Renyi => None,
             Accountant::Losses => {
-                let noise = |Planned { release, count, .. }: &Planned| {
+                let noise = |ReleaseSeries { release, count, .. }: &ReleaseSeries| {
                     let shares = adversary.honest_shares(release);
                     Ok::<_, DpError>((release.continuous_with(shares)?, *count))
                 };
                 let of_unit = |unit: Part| {
-                    let telling = job.releases().filter(|planned| planned.part.tells_of(unit));
-                    let noise = telling.map(noise).collect::<Result<Vec<_>, _>>()?;
-                    WholeLoss::new(&noise, job.delta)
+                    let relevant = job.releases().filter(|planned| planned.part.includes(unit));
+                    let noise = relevant.map(noise).collect::<Result<Vec<_>, _>>()?;
+                    JobLoss::new(&noise, job.delta)
                 };
-                Some(job.units().map(of_unit).collect::<Result<_, _>>()?)
+                Some(job.unit_parts().map(of_unit).collect::<Result<_, _>>()?)
             }
         };
         Ok(Self { job, adversary, losses, curve: OnceCell::new() })
@@ -68,7 +66,7 @@ impl<'a> Noise<'a> {
     /// Returns the smallest epsilon at `delta`. Falls back to Renyi divergence if the losses are too large for any
     /// grid.
     pub(super) fn epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
-        let larger = |most: f64, losses: &WholeLoss| Some(losses.epsilon(delta)?.max(most));
+        let larger = |maximum: f64, losses: &JobLoss| Some(losses.epsilon(delta)?.max(maximum));
         let losses = self.losses.as_ref();
         if let Some(epsilon) = losses.and_then(|of_units| of_units.iter().try_fold(0.0, larger)) {
             return Ok(Epsilon { epsilon, delta, order: 0 });

@@ -29,18 +29,18 @@ pub enum Part {
 
 impl Part {
     /// The disjoint parts. Each unit is in exactly one.
-    pub const APART: [Self; 2] = [Self::Trained, Self::HeldOut];
+    pub const DISJOINT: [Self; 2] = [Self::Trained, Self::HeldOut];
 
-    /// Whether releases on this part can depend on a unit in the part `unit`, which is one of [`Self::APART`].
+    /// Whether releases on this part can depend on a unit in the part `unit`, which is one of [`Self::DISJOINT`].
     #[must_use]
-    pub fn tells_of(self, unit: Self) -> bool {
+    pub fn includes(self, unit: Self) -> bool {
         self == Self::All || self == unit
     }
 
     /// Whether a unit can be in releases on both parts.
     #[must_use]
-    pub fn meets(self, other: Self) -> bool {
-        Self::APART.into_iter().any(|unit| self.tells_of(unit) && other.tells_of(unit))
+    pub fn overlaps(self, other: Self) -> bool {
+        Self::DISJOINT.into_iter().any(|unit| self.includes(unit) && other.includes(unit))
     }
 
     /// Whether this part contains all units. Serialisation omits this default.
@@ -50,12 +50,12 @@ impl Part {
     }
 
     /// Returns the larger of the two disjoint parts' total costs. `add` combines two costs.
-    pub fn larger_sum(costs: &[(Self, f64)], add: impl Fn(f64, f64) -> f64) -> f64 {
+    pub fn max_total_cost(costs: &[(Self, f64)], add: impl Fn(f64, f64) -> f64) -> f64 {
         let sum = |unit: Self| {
-            let own = costs.iter().filter(|(part, _)| part.tells_of(unit));
+            let own = costs.iter().filter(|(part, _)| part.includes(unit));
             own.fold(0.0, |sum, (_, cost)| add(sum, *cost))
         };
-        Self::APART.map(sum).into_iter().fold(0.0, f64::max)
+        Self::DISJOINT.map(sum).into_iter().fold(0.0, f64::max)
     }
 }
 
@@ -68,10 +68,10 @@ mod tests {
         let add = |sum: f64, cost: f64| sum + cost;
         let costs =
             [(Part::All, 1.0), (Part::HeldOut, 5.0), (Part::Trained, 3.0), (Part::All, 0.5)];
-        assert_eq!(Part::larger_sum(&costs, add), 6.5);
-        assert_eq!(Part::larger_sum(&costs[..1], add), 1.0);
-        assert_eq!(Part::larger_sum(&[], add), 0.0);
+        assert_eq!(Part::max_total_cost(&costs, add), 6.5);
+        assert_eq!(Part::max_total_cost(&costs[..1], add), 1.0);
+        assert_eq!(Part::max_total_cost(&[], add), 0.0);
         let whole = costs.map(|(_, cost)| (Part::All, cost));
-        assert_eq!(Part::larger_sum(&whole, add), 9.5);
+        assert_eq!(Part::max_total_cost(&whole, add), 9.5);
     }
 }

@@ -1,17 +1,17 @@
 //! Calibrates a job's noise to a target epsilon.
 
-use super::{Accountant, JobPrivacy, Part, Planned};
+use super::{Accountant, JobPrivacy, Part, ReleaseSeries};
 use crate::account;
 use crate::accountant::functions::ln_1p;
 use crate::accountant::{GaussianLimit, RdpCurve, SampledNoise, calibrate, epsilon};
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 use crate::mechanism::{Release, ReleaseParameters};
 
 /// Plans store noise multipliers as multiples of the reciprocal of this number.
-const STEPS: f64 = 1000.0;
+const STEPS_PER_UNIT: f64 = 1000.0;
 /// The search range for the noise multiplier, in those multiples.
-const LEAST: u64 = 10;
-const MOST: u64 = 1_000_000_000;
+const MIN_NOISE_STEPS: u64 = 10;
+const MAX_NOISE_STEPS: u64 = 1_000_000_000;
 
 /// Relative tolerance for the effect of summation order on a sum of prices. It exceeds the budget ledgers' own
 /// tolerance.
@@ -34,32 +34,37 @@ impl JobPrivacy {
         accountant: Accountant,
         target_epsilon: f64,
         delta: f64,
-        others: Vec<Planned>,
+        others: Vec<ReleaseSeries>,
         main: (&str, &ReleaseParameters, u32, Part),
     ) -> Result<Self, DpError> {
-        in_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
+        check_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
         let (kind, parameters, count, part) = main;
         let account = match accountant {
             Accountant::Renyi => None,
-            Accountant::Losses => account::first_count(target_epsilon, delta),
+            Accountant::Losses => account::initial_gaussian_limit(target_epsilon, delta),
         };
-        let more = More { rate: parameters.sampling_rate, count, part };
-        let found = account.as_ref().map(|limit| more.least_noise(limit, &others));
+        let uncalibrated = UncalibratedReleases { rate: parameters.sampling_rate, count, part };
+        let found = account.as_ref().map(|limit| uncalibrated.min_noise_steps(limit, &others));
         // If the job fits no account, calibrate with Renyi divergence instead.
         let (account, steps) = match found.transpose()?.flatten() {
             Some(steps) => (account, steps as f64),
-            None => (None, (more.by_renyi(target_epsilon, delta, &others)? * STEPS).ceil()),
+            None => (
+                None,
+                (uncalibrated.calibrate_with_renyi(target_epsilon, delta, &others)?
+                    * STEPS_PER_UNIT)
+                    .ceil(),
+            ),
         };
         let job = |noise_multiplier: f64| -> Result<Self, DpError> {
             let parameters = ReleaseParameters { noise_multiplier, ..parameters.clone() };
             let release = Release::derive(&parameters)?;
-            let main = Planned { kind: kind.to_owned(), release, count, part };
+            let main = ReleaseSeries { kind: kind.to_owned(), release, count, part };
             Ok(Self { others: others.clone(), main, delta, accountant })
         };
         // Deductions from delta and discrete noise cost a little more than the ideal.
         let (mut steps, mut stride) = (steps, 1.0);
         loop {
-            let candidate = job(steps / STEPS)?;
+            let candidate = job(steps / STEPS_PER_UNIT)?;
             let fits = account.as_ref().map_or(Ok(true), |limit| candidate.fits(limit))?;
             match candidate.epsilon() {
                 Ok(e) if fits && e.epsilon <= target_epsilon => return Ok(candidate),
@@ -74,56 +79,58 @@ impl JobPrivacy {
     /// Whether an account that has spent nothing has room for all releases.
     fn fits(&self, limit: &GaussianLimit) -> Result<bool, DpError> {
         let prices = self.releases().map(|planned| price(limit, planned));
-        let most = Part::larger_sum(&prices.collect::<Result<Vec<_>, _>>()?, |a, b| a + b);
-        Ok(most * (1.0 + SLACK) <= limit.mu_squared)
+        let max_cost = Part::max_total_cost(&prices.collect::<Result<Vec<_>, _>>()?, |a, b| a + b);
+        Ok(max_cost * (1.0 + SLACK) <= limit.mu_squared)
     }
 }
 
-fn price(limit: &GaussianLimit, planned: &Planned) -> Result<(Part, f64), DpError> {
+fn price(limit: &GaussianLimit, planned: &ReleaseSeries) -> Result<(Part, f64), DpError> {
     let price = limit.price(&planned.release.continuous()?, planned.count)?;
-    Ok((planned.part, price.of(planned.count)))
+    Ok((planned.part, price.total_for(planned.count)))
 }
 
 /// The releases whose noise is being calibrated.
-struct More {
+struct UncalibratedReleases {
     rate: f64,
     count: u32,
     part: Part,
 }
 
-impl More {
+impl UncalibratedReleases {
     /// Returns the smallest noise multiplier, in thousandths, at which these releases and `others` fit into an account.
     /// Returns `None` if no noise suffices.
-    fn least_noise(
+    fn min_noise_steps(
         &self,
         limit: &GaussianLimit,
-        others: &[Planned],
+        others: &[ReleaseSeries],
     ) -> Result<Option<u64>, DpError> {
         let Self { rate, count, part } = *self;
         let others =
             others.iter().map(|other| price(limit, other)).collect::<Result<Vec<_>, _>>()?;
-        let all = Part::larger_sum(&others, |a, b| a + b);
+        let all = Part::max_total_cost(&others, |a, b| a + b);
         // Only other releases that use the same units reduce the available budget.
-        let beside: Vec<_> = others.into_iter().filter(|(other, _)| part.meets(*other)).collect();
-        let beside = Part::larger_sum(&beside, |a, b| a + b);
+        let overlapping: Vec<_> =
+            others.into_iter().filter(|(other, _)| part.overlaps(*other)).collect();
+        let overlapping = Part::max_total_cost(&overlapping, |a, b| a + b);
         let left = |spent: f64| limit.mu_squared - spent * (1.0 + SLACK);
-        let rest = left(beside);
+        let rest = left(overlapping);
         if rest <= 0.0 || left(all) < 0.0 || count == 0 {
             return Ok(None);
         }
         let fits = |steps: u64| -> Result<bool, DpError> {
-            let noise_multiplier = steps as f64 / STEPS;
+            let noise_multiplier = steps as f64 / STEPS_PER_UNIT;
             let noise = SampledNoise { sampling_rate: rate, noise_multiplier };
-            Ok(limit.price(&noise, count)?.of(count) * (1.0 + SLACK) <= rest)
+            Ok(limit.price(&noise, count)?.total_for(count) * (1.0 + SLACK) <= rest)
         };
         // Initial estimate: the loss of a subsampled release has approximately the variance q^2 (exp(1/z^2) - 1).
         let variance = rest / (f64::from(count) * rate * rate);
-        let about = (STEPS / ln_1p(variance).sqrt()).clamp(LEAST as f64, MOST as f64) as u64;
-        let (mut low, mut high) = (about, about);
-        let mut stride = (about / 64).max(1);
-        if fits(about)? {
-            while low > LEAST {
-                low = low.saturating_sub(stride).max(LEAST);
+        let estimate = (STEPS_PER_UNIT / ln_1p(variance).sqrt())
+            .clamp(MIN_NOISE_STEPS as f64, MAX_NOISE_STEPS as f64) as u64;
+        let (mut low, mut high) = (estimate, estimate);
+        let mut stride = (estimate / 64).max(1);
+        if fits(estimate)? {
+            while low > MIN_NOISE_STEPS {
+                low = low.saturating_sub(stride).max(MIN_NOISE_STEPS);
                 if !fits(low)? {
                     break;
                 }
@@ -131,11 +138,11 @@ impl More {
             }
         } else {
             loop {
-                high = high.saturating_add(stride).min(MOST);
+                high = high.saturating_add(stride).min(MAX_NOISE_STEPS);
                 if fits(high)? {
                     break;
                 }
-                if high == MOST {
+                if high == MAX_NOISE_STEPS {
                     return Ok(None);
                 }
                 (low, stride) = (high, 2 * stride);
@@ -149,21 +156,26 @@ impl More {
     }
 
     /// Returns the smallest noise multiplier according to the Renyi curves of the whole job.
-    fn by_renyi(&self, target: f64, delta: f64, others: &[Planned]) -> Result<f64, DpError> {
-        let curve = |tells: &dyn Fn(Part) -> bool| {
+    fn calibrate_with_renyi(
+        &self,
+        target: f64,
+        delta: f64,
+        others: &[ReleaseSeries],
+    ) -> Result<f64, DpError> {
+        let curve = |is_relevant: &dyn Fn(Part) -> bool| {
             let mut curve = RdpCurve::zero();
-            for planned in others.iter().filter(|other| tells(other.part)) {
+            for planned in others.iter().filter(|other| is_relevant(other.part)) {
                 curve += &planned.release.rdp()?.times(planned.count);
             }
             Ok::<_, DpError>(curve)
         };
-        for unit in Part::APART {
-            let floor = epsilon(&curve(&|part| part.tells_of(unit))?, delta)?.epsilon;
+        for unit in Part::DISJOINT {
+            let floor = epsilon(&curve(&|part| part.includes(unit))?, delta)?.epsilon;
             if floor > target {
                 return Err(DpError::Unreachable { target, delta, floor });
             }
         }
-        let beside = curve(&|part| self.part.meets(part))?;
-        calibrate(target, delta, &beside, self.count, self.rate, &RdpCurve::zero())
+        let overlapping = curve(&|part| self.part.overlaps(part))?;
+        calibrate(target, delta, &overlapping, self.count, self.rate, &RdpCurve::zero())
     }
 }

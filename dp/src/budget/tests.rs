@@ -25,7 +25,7 @@ pub(crate) fn example(n: u16, t: u16, c: u16) -> JobPrivacy {
         room: None,
     })
     .unwrap();
-    JobPrivacy::of("training", release, 300, 1e-6)
+    JobPrivacy::new("training", release, 300, 1e-6)
 }
 
 /// Adds `count` auxiliary releases of 30 coordinates on all units.
@@ -37,7 +37,7 @@ fn with(job: &JobPrivacy, kind: &str, noise_multiplier: f64, count: u32) -> JobP
         ..job.main.release.parameters.clone()
     };
     let release = Release::derive(&parameters).unwrap();
-    let others = vec![Planned { kind: kind.into(), release, count, part: Part::All }];
+    let others = vec![ReleaseSeries { kind: kind.into(), release, count, part: Part::All }];
     JobPrivacy { others, ..job.clone() }
 }
 
@@ -96,7 +96,7 @@ fn statistics_and_retries_are_charged() {
 fn calibration_meets_the_target_on_a_grid() {
     let shape =
         ReleaseParameters { sampling_rate: 0.1, ..example(20, 17, 2).main.release.parameters };
-    let fitted = |target, others: &[Planned], shape: &ReleaseParameters| {
+    let fitted = |target, others: &[ReleaseSeries], shape: &ReleaseParameters| {
         JobPrivacy::calibrate(
             Accountant::Renyi,
             target,
@@ -112,7 +112,7 @@ fn calibration_meets_the_target_on_a_grid() {
         assert!((z - expected).abs() < 0.006, "{z}");
         assert_eq!((z * 1000.0).round() / 1000.0, z);
         let less = ReleaseParameters { noise_multiplier: z - 0.002, ..shape.clone() };
-        let less = JobPrivacy::of("training", Release::derive(&less).unwrap(), 200, 1e-6);
+        let less = JobPrivacy::new("training", Release::derive(&less).unwrap(), 200, 1e-6);
         assert!(less.epsilon().unwrap().epsilon > target);
     }
     assert!(fitted(0.0, &[], &shape).is_err());
@@ -133,7 +133,7 @@ fn calibration_meets_the_target_on_a_grid() {
 fn with_noise(noise: NoiseScope) -> JobPrivacy {
     let parameters = example(20, 17, 2).main.release.parameters;
     let release = Release::derive(&ReleaseParameters { noise, ..parameters }).unwrap();
-    JobPrivacy::of("training", release, 300, 1e-6)
+    JobPrivacy::new("training", release, 300, 1e-6)
 }
 
 /// With local noise, the ledger's epsilon holds against all other parties.
@@ -189,7 +189,7 @@ fn an_evaluation_is_paid_for() {
 /// The same job needs less noise, meets its target, and fits into a budget equal to its epsilon.
 #[test]
 fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
-    use crate::account::{AccountTerms, Count, Spent};
+    use crate::account::{AccountTerms, AccountingMethod, Spent};
 
     let shape = example(20, 17, 2).main.release.parameters;
     let statistics = with(&example(20, 17, 2), "statistics", 20.0, 3).others;
@@ -221,9 +221,13 @@ fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
             let (release, count) = (&planned.release, planned.count);
             let noise = release.continuous().unwrap();
             let (_, price) = account.price(&release.rdp().unwrap(), Some(&noise), count).unwrap();
-            spent.plus(Spent { rdp: f64::MAX, gaussian: price.unwrap().of(count) })
+            spent.plus(Spent { rdp: f64::MAX, gaussian: price.unwrap().total_for(count) })
         });
-        assert_eq!(account.room(&Spent::default(), &spent), Some(Count::Gaussian), "{target}");
+        assert_eq!(
+            account.method_with_room(&Spent::default(), &spent),
+            Some(AccountingMethod::Gaussian),
+            "{target}"
+        );
     }
 }
 

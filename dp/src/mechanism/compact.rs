@@ -10,7 +10,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Probability, per release, that rounding adds more than the sensitivity allows for.
 pub(super) const BETA: f64 = 1e-15;
@@ -43,7 +43,7 @@ impl Compact {
     /// # Errors
     /// If the resolution is outside 0.25 to 100.
     pub(super) fn validate(self) -> Result<(), DpError> {
-        in_range("compact.resolution", self.resolution, 0.25, 100.0, "between 0.25 and 100")
+        check_range("compact.resolution", self.resolution, 0.25, 100.0, "between 0.25 and 100")
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) fn rounded_distance(before: f64, d: f64) -> f64 {
 /// Returns an upper bound, exceeded with probability below 1e-13, on the size of a Poisson sample with expectation
 /// `mean`, and on any such sum of independent weights of at most 1. It is Bernstein's inequality at
 /// `t = 8 sqrt(mean) + 24`, where `t^2 / (2 mean + 2t/3)` is at least 32. It is used only to size the clamp.
-pub fn sampled_at_most(mean: f64) -> f64 {
+pub fn sample_size_bound(mean: f64) -> f64 {
     (mean + 8.0 * mean.sqrt() + 24.0).ceil()
 }
 
@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn a_sample_is_hardly_ever_larger() {
-        assert_eq!(sampled_at_most(0.0), 24.0);
-        assert_eq!(sampled_at_most(100.0), 204.0);
+        assert_eq!(sample_size_bound(0.0), 24.0);
+        assert_eq!(sample_size_bound(100.0), 204.0);
         for mean in (0..400).map(|i| 1.1_f64.powi(i - 100)) {
             let t = 8.0 * mean.sqrt() + 24.0;
             assert!(t * t / (2.0 * mean + 2.0 * t / 3.0) >= 32.0, "{mean}");

@@ -7,7 +7,7 @@ use super::bits::lane_bits;
 use super::release::Release;
 use super::{LANE_LIMIT, RESOLUTION};
 use crate::clip::MAX_TERMS;
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Relative headroom in the clamp for rounding in a trainer's sum, far above that of any sum of 2^26 clipped
 /// contributions. No guarantee depends on it.
@@ -91,7 +91,7 @@ impl Encoding {
         units: u64,
         finest: bool,
     ) -> Result<Self, DpError> {
-        in_range("clip_norm", clip_norm, 1e-30, 1e30, "between 1e-30 and 1e30")?;
+        check_range("clip_norm", clip_norm, 1e-30, 1e30, "between 1e-30 and 1e30")?;
         if dimension == 0 || dimension > 1 << 40 {
             return Err(DpError::parameter("dimension", dimension, "between 1 and 2^40"));
         }

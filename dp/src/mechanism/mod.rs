@@ -10,7 +10,7 @@ mod release;
 mod survivors;
 mod tau;
 
-pub use compact::{Compact, sampled_at_most};
+pub use compact::{Compact, sample_size_bound};
 pub use encoding::{Encoding, Mechanism};
 pub use exact::Grid;
 pub use parameters::{NoiseScope, ReleaseParameters};

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::accountant::{MAX_NOISE_MULTIPLIER, MIN_NOISE_MULTIPLIER};
 use crate::clip::summation_error;
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 use super::compact::{Compact, ROTATION_ERROR};
 use super::exact;
@@ -148,17 +148,17 @@ impl ReleaseParameters {
     /// # Errors
     /// The first parameter that is outside its domain.
     pub fn validate(&self) -> Result<(), DpError> {
-        in_range("clip_norm", self.clip_norm, 1e-30, 1e30, "between 1e-30 and 1e30")?;
+        check_range("clip_norm", self.clip_norm, 1e-30, 1e30, "between 1e-30 and 1e30")?;
         if self.dimension == 0 || self.dimension > 1 << 40 {
             return Err(DpError::parameter("dimension", self.dimension, "between 1 and 2^40"));
         }
         let (low, high) = (MIN_NOISE_MULTIPLIER, MAX_NOISE_MULTIPLIER);
-        in_range("noise_multiplier", self.noise_multiplier, low, high, "between 0.01 and 1e9")?;
+        check_range("noise_multiplier", self.noise_multiplier, low, high, "between 0.01 and 1e9")?;
         let least = f64::MIN_POSITIVE;
-        in_range("sampling_rate", self.sampling_rate, least, 1.0, "in (0, 1]")?;
-        in_range("float_error", self.float_error, 0.0, 1.0, "between 0 and 1")?;
+        check_range("sampling_rate", self.sampling_rate, least, 1.0, "in (0, 1]")?;
+        check_range("float_error", self.float_error, 0.0, 1.0, "between 0 and 1")?;
         let room = self.room.unwrap_or(1.0);
-        in_range("room", room, 1e-30, 1e30, "between 1e-30 and 1e30")?;
+        check_range("room", room, 1e-30, 1e30, "between 1e-30 and 1e30")?;
         if self.min_survivors > self.cohort {
             let requirement = "at most the cohort";
             return Err(DpError::parameter("min_survivors", self.min_survivors, requirement));

@@ -25,7 +25,7 @@ impl ReleaseParameters {
 
     /// Returns the minimum number of survivors for which an attempt may be calibrated.
     #[must_use]
-    pub fn fewest_survivors(&self) -> u16 {
+    pub fn lowest_survivor_count(&self) -> u16 {
         self.fallback_survivors.unwrap_or(self.min_survivors)
     }
 
@@ -41,7 +41,7 @@ impl ReleaseParameters {
 
     /// The largest noise share of any attempt, given the release's `sigma_local`. Lanes must have room for it.
     pub(super) fn largest_share(&self, sigma_local: f64) -> f64 {
-        self.share_for(sigma_local, self.fewest_survivors())
+        self.share_for(sigma_local, self.lowest_survivor_count())
     }
 
     fn share_for(&self, sigma_local: f64, survivors: u16) -> f64 {
@@ -55,12 +55,12 @@ impl ReleaseParameters {
 
 impl Release {
     /// Returns the release for an attempt whose sum is unmasked only with at least `survivors` vectors. That number is
-    /// clamped to the range from [`ReleaseParameters::fewest_survivors`] to `min_survivors`, and becomes the result's
-    /// `min_survivors`. The scale and lanes are unchanged.
+    /// clamped to the range from [`ReleaseParameters::lowest_survivor_count`] to `min_survivors`, and becomes the
+    /// result's `min_survivors`. The scale and lanes are unchanged.
     #[must_use]
     pub fn for_survivors(&self, survivors: u16) -> Self {
         let parameters = &self.parameters;
-        let min_survivors = survivors.max(parameters.fewest_survivors());
+        let min_survivors = survivors.max(parameters.lowest_survivor_count());
         if min_survivors >= parameters.min_survivors {
             return self.clone();
         }
@@ -81,7 +81,7 @@ impl Release {
     /// If a noise share is outside the sampler's domain.
     pub fn sampler_variation(&self) -> Result<f64, DpError> {
         let parameters = &self.parameters;
-        let mut all = parameters.fewest_survivors()..=parameters.min_survivors;
+        let mut all = parameters.lowest_survivor_count()..=parameters.min_survivors;
         all.try_fold(0.0, |largest, survivors| {
             let share = parameters.share_for(self.sigma_local, survivors);
             Ok(total_variation_bound(share)?.max(largest))

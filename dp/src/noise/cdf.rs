@@ -12,7 +12,7 @@ type Float = FBig<HalfEven, 2>;
 
 /// Fractional bits of the weights. A weight of the Gaussian is the product of at most 2^19 factors,
 /// each truncated, so it is off by less than 2^-216: negligible compared with the 2^-128 of a threshold.
-const FRACTION: usize = 256;
+const FRACTION_BITS: usize = 256;
 
 /// Precision of floating-point numbers, in bits.
 const PRECISION: usize = 320;
@@ -22,7 +22,7 @@ const PRECISION: usize = 320;
 /// `P(X = k) / P(X = 0)` in units of 2^-256 for k = 1, 2, ...
 pub(super) fn lower_tail(weights: &[UBig]) -> Vec<u128> {
     let sum: UBig = weights.iter().sum();
-    let total = (UBig::ONE << FRACTION) + (sum << 1);
+    let total = (UBig::ONE << FRACTION_BITS) + (sum << 1);
     let mut cumulative = UBig::ZERO;
     let mut tail = Vec::with_capacity(weights.len());
     for weight in weights.iter().rev() {
@@ -41,11 +41,11 @@ pub(super) fn lower_tail(weights: &[UBig]) -> Vec<u128> {
 pub(super) fn gaussian_weights(sigma: f64) -> Vec<UBig> {
     let ratio = exp_minus_inverse(sigma, 1);
     let mut step = exp_minus_inverse(sigma, 2);
-    let mut weight = UBig::ONE << FRACTION;
+    let mut weight = UBig::ONE << FRACTION_BITS;
     let mut weights = Vec::new();
     for _ in 0..reach(sigma) {
-        weight = (weight * &step) >> FRACTION;
-        step = (step * &ratio) >> FRACTION;
+        weight = (weight * &step) >> FRACTION_BITS;
+        step = (step * &ratio) >> FRACTION_BITS;
         weights.push(weight.clone());
     }
     weights
@@ -62,8 +62,8 @@ fn with_precision(v: Float) -> Float {
 }
 
 /// A non-negative number in units of 2^-256, rounded down.
-fn fixed(v: Float) -> UBig {
-    let scaled = v * with_precision(Float::from(UBig::ONE << FRACTION));
+fn to_fixed_point(v: Float) -> UBig {
+    let scaled = v * with_precision(Float::from(UBig::ONE << FRACTION_BITS));
     match scaled.floor().to_int().value().into_parts() {
         (Sign::Positive, magnitude) => magnitude,
         (Sign::Negative, _) => UBig::ZERO,
@@ -74,7 +74,7 @@ fn fixed(v: Float) -> UBig {
 fn exp_minus_inverse(sigma: f64, factor: u32) -> UBig {
     let sigma = float(sigma);
     let variance = &sigma * &sigma * with_precision(Float::from(factor));
-    fixed((-(with_precision(Float::ONE) / variance)).exp())
+    to_fixed_point((-(with_precision(Float::ONE) / variance)).exp())
 }
 
 #[cfg(test)]

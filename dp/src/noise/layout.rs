@@ -1,6 +1,6 @@
 //! Chooses the sampling table for a requested sigma, and bounds its error.
 
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Largest sigma served by one table.
 const SINGLE_TABLE_MAX: f64 = 1024.0;
@@ -26,9 +26,9 @@ pub(super) struct Layout {
 
 impl Layout {
     /// The layout for a sigma.
-    pub fn of(sigma: f64) -> Result<Self, DpError> {
+    pub fn new(sigma: f64) -> Result<Self, DpError> {
         let high = 2.0_f64.powi(28);
-        in_range("sigma", sigma, 0.5, high, "between 0.5 and 2^28")?;
+        check_range("sigma", sigma, 0.5, high, "between 0.5 and 2^28")?;
         if sigma <= SINGLE_TABLE_MAX {
             let total_variation = table_variation(sigma);
             return Ok(Self { sigma, table_sigma: sigma, stride: 0, total_variation });
@@ -71,13 +71,13 @@ mod tests {
     fn total_variation_is_as_small_as_promised() {
         assert_eq!(ULP_128, 2.0_f64.powi(-128));
         for sigma in [0.5, 1.0, 1024.0, 1025.0, 8000.0, 1e5, 2.0_f64.powi(28)] {
-            let layout = Layout::of(sigma).unwrap();
+            let layout = Layout::new(sigma).unwrap();
             // A million coordinates a round, a thousand rounds, a hundred nodes.
             assert!(layout.total_variation * 1e11 < 1e-21, "{sigma}: {layout:?}");
         }
-        assert!(Layout::of(8000.0).unwrap().table_sigma < 200.0);
+        assert!(Layout::new(8000.0).unwrap().table_sigma < 200.0);
         for sigma in [0.4, f64::NAN, f64::INFINITY, 1e9] {
-            assert!(Layout::of(sigma).is_err());
+            assert!(Layout::new(sigma).is_err());
         }
     }
 
@@ -85,7 +85,7 @@ mod tests {
         #[test]
         fn realised_sigma_is_never_smaller(log_sigma in 10.01..28.0_f64) {
             let sigma = 2.0_f64.powf(log_sigma);
-            let layout = Layout::of(sigma).unwrap();
+            let layout = Layout::new(sigma).unwrap();
             let factor = RBig::from(1 + layout.stride * layout.stride);
             let realised = &factor * exact(layout.table_sigma) * exact(layout.table_sigma);
             let asked = exact(sigma) * exact(sigma);

@@ -47,7 +47,7 @@ impl DiscreteGaussian {
     /// # Errors
     /// If `sigma` is outside [0.5, 2^28].
     pub fn new(sigma: f64) -> Result<Self, DpError> {
-        let layout = Layout::of(sigma)?;
+        let layout = Layout::new(sigma)?;
         let in_use = || IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sum) = in_use().get(&sigma.to_bits()).and_then(Weak::upgrade) {
             return Ok(Self { layout, sum });
@@ -81,7 +81,7 @@ impl DiscreteGaussian {
 
     /// Adds an independent sample to every coordinate.
     pub fn add_noise<R: RngCore + CryptoRng + ?Sized>(&self, values: &mut [i64], rng: &mut R) {
-        self.sum.each(values, rng, |value, noise| *value = value.wrapping_add(noise));
+        self.sum.sample_each(values, rng, |value, noise| *value = value.wrapping_add(noise));
     }
 
     /// A vector of `len` independent samples, to be added once and later.
@@ -111,7 +111,7 @@ impl DiscreteGaussian {
 /// # Errors
 /// If `sigma` is outside [0.5, 2^28].
 pub fn total_variation_bound(sigma: f64) -> Result<f64, DpError> {
-    Ok(Layout::of(sigma)?.total_variation)
+    Ok(Layout::new(sigma)?.total_variation)
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ impl PreparedNoise {
     ) -> Self {
         // Allocate the final size at once, because reallocation would leave copies of the noise in memory.
         let mut lanes = Zeroizing::new(vec![0; len]);
-        sum.each(&mut lanes, rng, |lane, noise| *lane = noise as u32);
+        sum.sample_each(&mut lanes, rng, |lane, noise| *lane = noise as u32);
         Self { lanes }
     }
 

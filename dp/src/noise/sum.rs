@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use super::table::Table;
 
 /// Number of words drawn from the generator at a time. The block is zeroed after use.
-const BLOCK: usize = 512;
+const BLOCK_WORDS: usize = 512;
 
 /// `sum_j factor_j x_j` with independent x_j from one table.
 #[derive(Debug, Clone)]
@@ -31,7 +31,7 @@ impl TableSum {
     }
 
     /// Calls `add` with an independent sample for every element.
-    pub fn each<T, R: RngCore + CryptoRng + ?Sized>(
+    pub fn sample_each<T, R: RngCore + CryptoRng + ?Sized>(
         &self,
         values: &mut [T],
         rng: &mut R,
@@ -39,13 +39,15 @@ impl TableSum {
     ) {
         // Specialise the loop for one and two factors, so that the compiler knows the count.
         match *self.factors.as_slice() {
-            [1] => blocks::<T, R, 1>(values, rng, |[word], more, value| {
+            [1] => for_each_with_words::<T, R, 1>(values, rng, |[word], more, value| {
                 add(value, self.table.value(word, more));
             }),
-            [1, stride] => blocks::<T, R, 2>(values, rng, |[first, second], more, value| {
-                let low = self.table.value(first, more);
-                add(value, low + stride * self.table.value(second, more));
-            }),
+            [1, stride] => {
+                for_each_with_words::<T, R, 2>(values, rng, |[first, second], more, value| {
+                    let low = self.table.value(first, more);
+                    add(value, low + stride * self.table.value(second, more));
+                })
+            }
             _ => values.iter_mut().for_each(|value| add(value, self.sample(rng))),
         }
     }
@@ -53,16 +55,16 @@ impl TableSum {
 
 /// Calls `f` for every element with N fresh random words, drawn in blocks, and a source of further words.
 #[inline(always)]
-fn blocks<T, R: RngCore + CryptoRng + ?Sized, const N: usize>(
+fn for_each_with_words<T, R: RngCore + CryptoRng + ?Sized, const N: usize>(
     values: &mut [T],
     rng: &mut R,
     f: impl Fn([u32; N], &mut dyn FnMut() -> u32, &mut T),
 ) {
-    let mut block = Zeroizing::new([0_u8; 4 * BLOCK]);
-    for some in values.chunks_mut(BLOCK / N) {
-        let bytes = &mut block[..4 * N * some.len()];
+    let mut block = Zeroizing::new([0_u8; 4 * BLOCK_WORDS]);
+    for chunk in values.chunks_mut(BLOCK_WORDS / N) {
+        let bytes = &mut block[..4 * N * chunk.len()];
         rng.fill_bytes(bytes);
-        for (value, bytes) in some.iter_mut().zip(bytes.chunks_exact(4 * N)) {
+        for (value, bytes) in chunk.iter_mut().zip(bytes.chunks_exact(4 * N)) {
             let word = |i: usize| match bytes[4 * i..] {
                 [a, b, c, d, ..] => u32::from_le_bytes([a, b, c, d]),
                 _ => 0,

@@ -5,17 +5,17 @@
 //! the first 32 equal those of a threshold. This module is independent of the distribution and the random generator.
 
 /// Number of leading bits of a word that are compared first.
-const FIRST: u32 = 32;
+const PREFIX_BITS: u32 = 32;
 
 /// Set in cells whose thresholds have to be searched.
-const SEARCH: u32 = 1 << 31;
+const SEARCH_FLAG: u32 = 1 << 31;
 
 /// Ascending thresholds in units of 2^-128, and a guide table indexed by a word's leading bits.
 #[derive(Debug, Clone)]
 pub(super) struct Table {
     thresholds: Vec<u128>,
     /// The guide table, indexed by a word's leading bits. Lower half: how many thresholds lie below the cell, and
-    /// [`SEARCH`] if more than one lies in it. Upper half: the first 32 bits of the only one, or all
+    /// [`SEARCH_FLAG`] if more than one lies in it. Upper half: the first 32 bits of the only one, or all
     /// ones if there is none.
     cells: Box<[u64]>,
     /// How far a 32-bit word is shifted to give its cell.
@@ -35,7 +35,7 @@ impl Table {
         let thresholds: Vec<u128> = tail.iter().copied().chain(mirrored).collect();
         let bits = guide_bits(spread);
         let cells = cells(&thresholds, bits);
-        Self { thresholds, cells, shift: FIRST - bits, offset: tail.len() as i64 }
+        Self { thresholds, cells, shift: PREFIX_BITS - bits, offset: tail.len() as i64 }
     }
 
     /// Returns the sample for a uniform word. `more` supplies further uniform words if they are needed.
@@ -43,8 +43,8 @@ impl Table {
     pub fn value(&self, word: u32, more: &mut dyn FnMut() -> u32) -> i64 {
         let cell = self.cells[(word >> self.shift) as usize];
         let (bound, below) = ((cell >> 32) as u32, cell as u32);
-        if word == bound || below >= SEARCH {
-            return self.search(word, below & !SEARCH, more);
+        if word == bound || below >= SEARCH_FLAG {
+            return self.search(word, below & !SEARCH_FLAG, more);
         }
         i64::from(below + u32::from(word > bound)) - self.offset
     }
@@ -54,11 +54,11 @@ impl Table {
     #[inline(never)]
     fn search(&self, word: u32, below: u32, more: &mut dyn FnMut() -> u32) -> i64 {
         let next = self.cells.get((word >> self.shift) as usize + 1);
-        let end = next.map_or(self.thresholds.len(), |cell| (*cell as u32 & !SEARCH) as usize);
+        let end = next.map_or(self.thresholds.len(), |cell| (*cell as u32 & !SEARCH_FLAG) as usize);
         let below = below as usize;
         let inside = self.thresholds.get(below..end).unwrap_or_default();
-        let mut reached = inside.partition_point(|t| first(*t) < word);
-        if inside.get(reached).is_some_and(|t| first(*t) == word) {
+        let mut reached = inside.partition_point(|t| prefix(*t) < word);
+        if inside.get(reached).is_some_and(|t| prefix(*t) == word) {
             let full = (0..3).fold(u128::from(word), |w, _| (w << 32) | u128::from(more()));
             reached = inside.partition_point(|t| *t <= full);
         }
@@ -67,8 +67,8 @@ impl Table {
 }
 
 /// The first 32 bits.
-fn first(threshold: u128) -> u32 {
-    (threshold >> (128 - FIRST)) as u32
+fn prefix(threshold: u128) -> u32 {
+    (threshold >> (128 - PREFIX_BITS)) as u32
 }
 
 /// Chooses the number of guide bits so that a cell is 1/26 of the largest probability: about 1 % of all words then fall
@@ -81,11 +81,12 @@ fn cells(thresholds: &[u128], bits: u32) -> Box<[u64]> {
     let mut below = 0;
     let cell = |number: u32| {
         let rest = thresholds.get(below..).unwrap_or_default();
-        let inside = rest.iter().take_while(|t| first(**t) >> (FIRST - bits) == number).count();
+        let inside =
+            rest.iter().take_while(|t| prefix(**t) >> (PREFIX_BITS - bits) == number).count();
         let (bound, flag) = match (inside, rest.first()) {
             (0, _) | (_, None) => (u32::MAX, 0),
-            (1, Some(only)) => (first(*only), 0),
-            _ => (0, SEARCH),
+            (1, Some(only)) => (prefix(*only), 0),
+            _ => (0, SEARCH_FLAG),
         };
         let cell = (u64::from(bound) << 32) | u64::from(below as u32 | flag);
         below += inside;
@@ -108,9 +109,9 @@ mod tests {
     }
 
     /// Returns the table's sample for a word, and the number of further words that it consumed.
-    fn asked(table: &Table, word: u128) -> (i64, u32) {
+    fn sample_counting_words(table: &Table, word: u128) -> (i64, u32) {
         let mut read = 1;
-        let value = table.value(first(word), &mut || {
+        let value = table.value(prefix(word), &mut || {
             read += 1;
             (word >> (128 - 32 * read)) as u32
         });
@@ -132,7 +133,7 @@ mod tests {
         for spread in [0.5, 100.0, 1e6] {
             let table = Table::new(&tail, spread);
             for word in around(&tail).chain([0, 1, 1 << 126, u128::MAX - 1, u128::MAX]) {
-                let (value, _) = asked(&table, word);
+                let (value, _) = sample_counting_words(&table, word);
                 assert_eq!(value, by_definition(&tail, word), "word {word:#034x}");
             }
         }
@@ -141,13 +142,13 @@ mod tests {
     #[test]
     fn further_words_are_read_only_on_a_tie() {
         let table = Table::new(&[1 << 100, 1 << 126], 1.0);
-        assert_eq!(asked(&table, 12345 << 100), (-1, 0));
-        assert_eq!(asked(&table, 1 << 100), (-1, 3));
-        assert_eq!(asked(&table, (1 << 100) - 1), (-2, 0));
+        assert_eq!(sample_counting_words(&table, 12345 << 100), (-1, 0));
+        assert_eq!(sample_counting_words(&table, 1 << 100), (-1, 3));
+        assert_eq!(sample_counting_words(&table, (1 << 100) - 1), (-2, 0));
         // Whatever the first half, all 128 bits count.
-        assert_eq!(asked(&table, (1 << 126) | 1), (0, 3));
-        assert_eq!(asked(&table, (1_u128 << 126).wrapping_neg() - 1), (0, 0));
-        assert_eq!(asked(&table, (1_u128 << 126).wrapping_neg()), (1, 3));
+        assert_eq!(sample_counting_words(&table, (1 << 126) | 1), (0, 3));
+        assert_eq!(sample_counting_words(&table, (1_u128 << 126).wrapping_neg() - 1), (0, 0));
+        assert_eq!(sample_counting_words(&table, (1_u128 << 126).wrapping_neg()), (1, 3));
     }
 
     proptest! {
@@ -162,7 +163,7 @@ mod tests {
             tail.sort_unstable();
             let table = Table::new(&tail, spread);
             for word in words.into_iter().chain(around(&tail)) {
-                prop_assert_eq!(asked(&table, word).0, by_definition(&tail, word));
+                prop_assert_eq!(sample_counting_words(&table, word).0, by_definition(&tail, word));
             }
         }
     }

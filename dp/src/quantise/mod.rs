@@ -42,7 +42,7 @@ where
     R: RngCore + CryptoRng + ?Sized,
 {
     let mut values = Vec::new();
-    in_tiles(sum, scale, clamp, rng, &mut values, |v| v);
+    quantise_tiles(sum, scale, clamp, rng, &mut values, |v| v);
     values
 }
 
@@ -59,7 +59,7 @@ pub fn quantise_into_lanes<T, R>(
     T: Copy + Into<f64>,
     R: RngCore + CryptoRng + ?Sized,
 {
-    in_tiles(sum, scale, clamp, rng, lanes, |v| v as u32);
+    quantise_tiles(sum, scale, clamp, rng, lanes, |v| v as u32);
 }
 
 /// As [`quantise_into_lanes`], for releases whose sums have at most 16 bits:
@@ -74,7 +74,7 @@ pub fn quantise_into_narrow_lanes<T, R>(
     T: Copy + Into<f64>,
     R: RngCore + CryptoRng + ?Sized,
 {
-    in_tiles(sum, scale, clamp, rng, lanes, |v| v as u16);
+    quantise_tiles(sum, scale, clamp, rng, lanes, |v| v as u16);
 }
 
 /// Coordinates that share the lower bits of U, and whose random bytes are drawn at once.
@@ -90,7 +90,7 @@ const MAX_CLAMP: i64 = 1 << 50;
 const MAGIC: f64 = 6_755_399_441_055_744.0;
 
 /// Replaces `out` with the rounded `sum`. It grows by tiles, which are in the cache when they are written.
-fn in_tiles<T, L, R>(
+fn quantise_tiles<T, L, R>(
     sum: &[T],
     scale: f64,
     clamp: i64,
@@ -103,8 +103,8 @@ fn in_tiles<T, L, R>(
     R: RngCore + CryptoRng + ?Sized,
 {
     let bound = clamp.clamp(0, MAX_CLAMP) as f64;
-    let mut own = [[0_u8; 2]; TILE];
-    let mut stream = stream(rng);
+    let mut upper_bits = [[0_u8; 2]; TILE];
+    let mut stream = new_keystream(rng);
     let arch = Arch::new();
     out.clear();
     out.reserve_exact(sum.len());
@@ -113,14 +113,15 @@ fn in_tiles<T, L, R>(
         out.resize(start + sum.len(), L::default());
         let out = &mut out[start..];
         let shared = rng.next_u64() >> (64 - SHARED_BITS);
-        own.fill([0; 2]);
-        draw(&mut stream, own.as_flattened_mut());
+        upper_bits.fill([0; 2]);
+        fill_keystream(&mut stream, upper_bits.as_flattened_mut());
         // Compiled once for each instruction set; the same operations, hence the same bits.
         arch.dispatch(
             #[inline(always)]
             || {
-                for ((out, value), own) in out.iter_mut().zip(sum).zip(&own) {
-                    let uniform = (u64::from(u16::from_le_bytes(*own)) << SHARED_BITS) | shared;
+                for ((out, value), upper_bits) in out.iter_mut().zip(sum).zip(&upper_bits) {
+                    let uniform =
+                        (u64::from(u16::from_le_bytes(*upper_bits)) << SHARED_BITS) | shared;
                     *out = convert(round_one((*value).into(), scale, bound, uniform));
                 }
             },
@@ -130,19 +131,19 @@ fn in_tiles<T, L, R>(
 
 /// Creates the source of U's bits: AES-256-CTR with a fresh key from `rng` for each vector, so that no key is used for
 /// two streams. It is several times faster than ChaCha20.
-fn stream<R: RngCore + CryptoRng + ?Sized>(rng: &mut R) -> Ctr128BE<Aes256> {
+fn new_keystream<R: RngCore + CryptoRng + ?Sized>(rng: &mut R) -> Ctr128BE<Aes256> {
     let mut key = Zeroizing::new([0_u8; 32]);
     rng.fill_bytes(&mut *key);
-    keyed(&key)
+    keystream_from_key(&key)
 }
 
 // These two functions are not generic, so that they are compiled and optimised here instead of in each calling crate.
 
-fn keyed(key: &[u8; 32]) -> Ctr128BE<Aes256> {
+fn keystream_from_key(key: &[u8; 32]) -> Ctr128BE<Aes256> {
     Ctr128BE::new(key.into(), &[0; 16].into())
 }
 
-fn draw(stream: &mut Ctr128BE<Aes256>, bytes: &mut [u8]) {
+fn fill_keystream(stream: &mut Ctr128BE<Aes256>, bytes: &mut [u8]) {
     stream.apply_keystream(bytes);
 }
 

@@ -6,7 +6,7 @@ use super::{
     SamplerClaim, Unit,
 };
 use crate::accountant::orders;
-use crate::budget::{Accountant, Adversary, JobPrivacy, Planned};
+use crate::budget::{Accountant, Adversary, JobPrivacy, ReleaseSeries};
 use crate::error::DpError;
 use crate::mechanism::NoiseScope;
 
@@ -16,32 +16,32 @@ impl PrivacyStatement {
     /// # Errors
     /// If the accountant refuses the job's parameters.
     pub fn for_job(job: &JobPrivacy, about: Identification) -> Result<Self, DpError> {
-        Self::for_job_in(format_for(job.accountant), job, about)
+        Self::for_job_in_format(format_for(job.accountant), job, about)
     }
 
     /// Builds the statement of a private job in the given format.
-    pub(super) fn for_job_in(
+    pub(super) fn for_job_in_format(
         format: u32,
         job: &JobPrivacy,
         about: Identification,
     ) -> Result<Self, DpError> {
         let mut statement = Self { format, ..Self::for_plain_job(about) };
         let (unit, noise) = (statement.about.unit, job.main.release.parameters.noise);
-        statement.mode = Mode::of(unit, noise);
+        statement.mode = Mode::new(unit, noise);
         statement.adjacency = promises::adjacency(unit).to_owned();
-        statement.claims = Some(Claims::of(format, job, unit)?);
+        statement.claims = Some(Claims::from_job(format, job, unit)?);
         statement.not_covered = promises::not_covered(format);
-        statement.trust = owned(&promises::trust(noise));
+        statement.trust = to_strings(&promises::trust(noise));
         Ok(statement)
     }
 
     /// Builds the statement of a job in mode `none`, which states that there is no differential privacy.
     pub fn for_plain_job(about: Identification) -> Self {
-        Self::plain_in(STATEMENT_FORMAT, about)
+        Self::for_plain_job_in_format(STATEMENT_FORMAT, about)
     }
 
     /// Builds the statement of a job in mode `none` in the given format.
-    pub(super) fn plain_in(format: u32, about: Identification) -> Self {
+    pub(super) fn for_plain_job_in_format(format: u32, about: Identification) -> Self {
         let trust = if format < 3 {
             promises::trust(NoiseScope::Distributed)
         } else {
@@ -56,31 +56,31 @@ impl PrivacyStatement {
             bounds_from_table: false,
             adjacency: promises::adjacency(Unit::Record).to_owned(),
             claims: None,
-            not_covered: owned(&promises::NONE_NOT_COVERED),
-            trust: owned(&trust),
-            cryptography: owned(&promises::CRYPTOGRAPHY),
+            not_covered: to_strings(&promises::NONE_NOT_COVERED),
+            trust: to_strings(&trust),
+            cryptography: to_strings(&promises::CRYPTOGRAPHY),
         }
     }
 }
 
 impl Claims {
-    fn of(format: u32, job: &JobPrivacy, unit: Unit) -> Result<Self, DpError> {
-        let book = job.epsilon()?;
+    fn from_job(format: u32, job: &JobPrivacy, unit: Unit) -> Result<Self, DpError> {
+        let charged = job.epsilon()?;
         let has_room = job.releases().any(|planned| planned.release.parameters.room.is_some());
-        let adversaries = Adversary::of_format(format)
+        let adversaries = Adversary::for_format(format)
             .into_iter()
-            .map(|a| AdversaryClaim::of(job, a))
+            .map(|a| AdversaryClaim::from_job(job, a))
             .collect::<Result<_, _>>()?;
         Ok(Self {
-            epsilon: book.epsilon,
-            delta: book.delta,
-            order: book.order,
+            epsilon: charged.epsilon,
+            delta: charged.delta,
+            order: charged.order,
             nature: promises::BOUND.to_owned(),
             accountant: job.accountant.name(),
             orders: orders().to_vec(),
             rdp: job.rdp()?,
             adversaries,
-            releases: job.releases().map(ReleaseClaim::of).collect::<Result<_, _>>()?,
+            releases: job.releases().map(ReleaseClaim::from_planned).collect::<Result<_, _>>()?,
             sampling: promises::sampling(
                 unit,
                 job.releases().any(|planned| !planned.part.is_all()),
@@ -92,7 +92,7 @@ impl Claims {
 }
 
 impl AdversaryClaim {
-    fn of(job: &JobPrivacy, adversary: Adversary) -> Result<Self, DpError> {
+    fn from_job(job: &JobPrivacy, adversary: Adversary) -> Result<Self, DpError> {
         let guarantee = match job.guarantee(adversary) {
             Ok(guarantee) => Some(guarantee),
             Err(DpError::DeltaExhausted { .. }) => None,
@@ -104,8 +104,8 @@ impl AdversaryClaim {
 }
 
 impl ReleaseClaim {
-    fn of(planned: &Planned) -> Result<Self, DpError> {
-        let Planned { kind, release, count, part } = planned.clone();
+    fn from_planned(planned: &ReleaseSeries) -> Result<Self, DpError> {
+        let ReleaseSeries { kind, release, count, part } = planned.clone();
         let total_variation = release.sampler_variation()?;
         let sampler = SamplerClaim { name: promises::SAMPLER.to_owned(), total_variation };
         Ok(Self { kind, count, part, release, sampler })
@@ -121,6 +121,6 @@ pub(super) fn format_for(accountant: Accountant) -> u32 {
     }
 }
 
-fn owned(words: &[&str]) -> Vec<String> {
+fn to_strings(words: &[&str]) -> Vec<String> {
     words.iter().map(|w| (*w).to_owned()).collect()
 }

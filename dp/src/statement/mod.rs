@@ -56,7 +56,7 @@ pub enum Unit {
 
 impl Mode {
     /// The mode of a private job with this unit and noise.
-    pub fn of(unit: Unit, noise: NoiseScope) -> Self {
+    pub fn new(unit: Unit, noise: NoiseScope) -> Self {
         match (noise, unit) {
             (NoiseScope::Central, _) => Self::Central,
             (NoiseScope::Local, _) => Self::RecordLocal,

@@ -17,9 +17,9 @@ pub(super) fn adjacency(unit: Unit) -> &'static str {
 pub(super) const BOUND: &str = "bound";
 
 /// Describes how units are sampled. `is_partitioned` indicates that some releases use only held-out units.
-pub(super) fn sampling(unit: Unit, apart: bool) -> String {
+pub(super) fn sampling(unit: Unit, is_partitioned: bool) -> String {
     match unit {
-        Unit::Record | Unit::Person if apart => format!("{POISSON}; {APART}"),
+        Unit::Record | Unit::Person if is_partitioned => format!("{POISSON}; {PARTITIONED}"),
         Unit::Record | Unit::Person => POISSON.to_owned(),
         Unit::Silo => EVERY_SILO.to_owned(),
     }
@@ -51,7 +51,7 @@ pub(super) fn warning(mode: Mode) -> Option<&'static str> {
 
 const EVERY_SILO: &str = "none: every agency of the cohort takes part in every round";
 
-const APART: &str = "a unit is held out for evaluation or trained on, by its own content, and a node whose table changes leaves \
+const PARTITIONED: &str = "a unit is held out for evaluation or trained on, by its own content, and a node whose table changes leaves \
 the job; a release with `part` is about one of both alone: epsilon is the larger one of what tells of either";
 
 const POISSON: &str = "Poisson: each unit of a node independently with the release's \
@@ -143,7 +143,11 @@ are exact; the accountant rounds upwards";
 
 /// Returns the limitations listed in a statement of this format.
 pub(super) fn not_covered(format: u32) -> Vec<String> {
-    let own = if format == 1 { [TIME_IN_FORMAT_1, MOST_IN_FORMAT_1] } else { [TIME, MOST] };
+    let own = if format == 1 {
+        [TIME_IN_FORMAT_1, RECORD_LIMIT_IN_FORMAT_1]
+    } else {
+        [TIME, RECORD_LIMIT]
+    };
     own.into_iter().chain(NOT_COVERED).map(str::to_owned).collect()
 }
 
@@ -153,10 +157,10 @@ sampling assumes that nobody measures it";
 const TIME: &str = "the time that training takes, as far as it depends on more than the number of gradients: a node \
 computes as many whatever was drawn";
 
-const MOST_IN_FORMAT_1: &str =
+const RECORD_LIMIT_IN_FORMAT_1: &str =
     "records beyond 2^20 at a node, which are not read: there one record more pushes another out";
 
-const MOST: &str =
+const RECORD_LIMIT: &str =
     "records beyond the 52,428,800 that a node reads: there one record more pushes another out";
 
 const NOT_COVERED: [&str; 6] = [

@@ -30,10 +30,10 @@ impl PrivacyStatement {
     #[must_use]
     pub fn simulated(mut self, simulation: Simulation) -> Self {
         let has_noise = self.claims.is_some();
-        let is_open = simulation == Simulation::Unmasked;
+        let is_unmasked = simulation == Simulation::Unmasked;
         let of_a_real_job = |lines: &mut Vec<String>, first: &str| {
             // Without noise and masks, no assumption carries over to a real job.
-            if has_noise || !is_open {
+            if has_noise || !is_unmasked {
                 lines.iter_mut().for_each(|line| *line = format!("a real job: {line}"));
             } else {
                 lines.clear();
@@ -45,10 +45,10 @@ impl PrivacyStatement {
             // A simulation's generator has a public seed.
             claims.sampling = format!("a real job: {}", claims.sampling);
         }
-        if is_open {
+        if is_unmasked {
             of_a_real_job(&mut self.cryptography, NO_MASKS);
         }
-        if is_open && !has_noise {
+        if is_unmasked && !has_noise {
             // The remaining limitations concern masking.
             self.not_covered.truncate(1);
         }
@@ -57,7 +57,7 @@ impl PrivacyStatement {
     }
 
     /// Returns the guarantee as a sentence without its numbers. `whom` describes the privacy unit.
-    pub(super) fn promise(&self, whom: &str) -> String {
+    pub(super) fn guarantee_sentence(&self, whom: &str) -> String {
         match (&self.claims, self.simulation) {
             (Some(_), None) => format!("Whether {whom} took part is protected"),
             (Some(_), Some(_)) => format!(
@@ -100,7 +100,7 @@ mod tests {
     fn a_simulation_claims_no_noise_and_no_masks_that_it_had_not() {
         let real = PrivacyStatement::for_plain_job(about());
         let text = |statement: &PrivacyStatement| {
-            statement.in_words().concat() + &serde_json::to_string(statement).unwrap()
+            statement.summary_sentences().concat() + &serde_json::to_string(statement).unwrap()
         };
         let says = |statement: &PrivacyStatement, words: &str| text(statement).contains(words);
         assert!(!says(&real, "noise they promised") && says(&real, "secure aggregation hides"));
@@ -133,7 +133,7 @@ mod tests {
     /// Earlier formats listed trust assumptions about noise even for jobs without it.
     #[test]
     fn statements_without_noise_of_earlier_formats_are_checked_by_what_they_say() {
-        let old = PrivacyStatement::plain_in(2, about());
+        let old = PrivacyStatement::for_plain_job_in_format(2, about());
         old.verify().unwrap();
         assert!(old.trust.concat().contains("add the noise they promised"));
         let mut mixed = PrivacyStatement::for_plain_job(about());

@@ -32,8 +32,8 @@ mod tests {
         let plain = PrivacyStatement::for_plain_job(about);
         let marked = plain.clone().with_table_bounds();
         marked.verify().unwrap();
-        assert_eq!(marked.in_words().last().unwrap(), TABLE_BOUNDS_WARNING);
-        assert!(!plain.in_words().concat().contains("table"));
+        assert_eq!(marked.summary_sentences().last().unwrap(), TABLE_BOUNDS_WARNING);
+        assert!(!plain.summary_sentences().concat().contains("table"));
         assert!(PrivacyStatement { not_covered: plain.not_covered, ..marked }.verify().is_err());
     }
 }

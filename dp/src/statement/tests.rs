@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::budget::{Accountant, JobPrivacy, Planned};
+use crate::budget::{Accountant, JobPrivacy, ReleaseSeries};
 use crate::error::DpError;
 use crate::mechanism::{NoiseScope, ReleaseParameters};
 
@@ -39,13 +39,13 @@ fn job() -> JobPrivacy {
     let release = |dimension, noise_multiplier, sampling_rate| {
         Release::derive(&parameters(dimension, noise_multiplier, sampling_rate)).unwrap()
     };
-    let statistics = Planned {
+    let statistics = ReleaseSeries {
         kind: "statistics".into(),
         release: release(30, 20.0, 1.0),
         count: 3,
         part: Part::All,
     };
-    let alone = JobPrivacy::of("training", release(1000, 2.0, 0.04), 300, 1e-6);
+    let alone = JobPrivacy::new("training", release(1000, 2.0, 0.04), 300, 1e-6);
     JobPrivacy { others: vec![statistics], ..alone }
 }
 
@@ -129,7 +129,7 @@ fn every_changed_claim_is_found() {
 fn a_statement_of_the_first_format_is_checked_by_what_it_says() {
     let new = statement();
     let job = new.job().unwrap();
-    let old = PrivacyStatement::for_job_in(1, &job, new.about.clone()).unwrap();
+    let old = PrivacyStatement::for_job_in_format(1, &job, new.about.clone()).unwrap();
     old.verify().unwrap();
     let public = |s: &PrivacyStatement| s.claims.as_ref().unwrap().adversaries[0].clone();
     assert!(public(&old).honest_shares > public(&new).honest_shares);
@@ -143,14 +143,14 @@ fn a_statement_by_loss_distributions_is_lower_and_verified_by_what_it_says() {
     let old = job();
     let evaluated = |accountant, apart: bool| {
         let part = |part| if apart { part } else { Part::All };
-        let evaluation = Planned {
+        let evaluation = ReleaseSeries {
             kind: "evaluation".into(),
             count: 9,
             part: part(Part::HeldOut),
             ..old.others[0].clone()
         };
         let others = vec![old.others[0].clone(), evaluation];
-        let main = Planned { part: part(Part::Trained), ..old.main.clone() };
+        let main = ReleaseSeries { part: part(Part::Trained), ..old.main.clone() };
         let job = JobPrivacy { others, main, accountant, ..old.clone() };
         PrivacyStatement::for_job(&job, about()).unwrap()
     };
@@ -168,7 +168,7 @@ fn a_statement_by_loss_distributions_is_lower_and_verified_by_what_it_says() {
     }
     let claims = apart.claims.as_ref().unwrap();
     assert!(claims.releases.iter().any(|claim| claim.name().contains("(of held-out units)")));
-    assert!(claims.accounted().contains("by the distribution of the privacy loss"));
+    assert!(claims.accountant_description().contains("by the distribution of the privacy loss"));
     let original = serde_json::to_value(&apart).unwrap();
     for (pointer, value) in [
         ("/format", json!(2)),
@@ -200,7 +200,7 @@ fn mode_none_promises_nothing() {
     let statement = PrivacyStatement::for_plain_job(about());
     statement.verify().unwrap();
     assert_eq!(statement.recompute(), Err(DpError::NoGuarantee));
-    assert!(statement.in_words()[0].contains("NO differential privacy"));
+    assert!(statement.summary_sentences()[0].contains("NO differential privacy"));
     let mut boast = statement;
     boast.not_covered.clear();
     assert!(boast.verify().is_err());
@@ -229,7 +229,7 @@ fn a_statement_for_every_mode() {
         let statement = of(unit, noise);
         assert_eq!(statement.mode, mode);
         statement.verify().unwrap();
-        let said = statement.in_words().concat() + &statement.trust.concat();
+        let said = statement.summary_sentences().concat() + &statement.trust.concat();
         assert!(said.contains(words), "{mode:?}: {said}");
         for other in [Mode::Record, Mode::RecordLocal, Mode::Central] {
             let mut changed = statement.clone();
@@ -266,7 +266,7 @@ fn exact_encoding_is_described_and_verified() {
         exact: true,
         ..job().others[0].release.parameters.clone()
     };
-    let job = JobPrivacy::of("query", Release::derive(&parameters).unwrap(), 1, 1e-6);
+    let job = JobPrivacy::new("query", Release::derive(&parameters).unwrap(), 1, 1e-6);
     let about = Identification { audit_lower_bound: None, ..about() };
     let statement = PrivacyStatement::for_job(&job, about).unwrap();
     statement.verify().unwrap();

@@ -5,10 +5,10 @@ use super::{Claims, PrivacyStatement, ReleaseClaim, TABLE_BOUNDS_WARNING, Unit};
 
 impl PrivacyStatement {
     /// Returns the guarantee with its numbers, followed by any caveats.
-    pub fn in_words(&self) -> Vec<String> {
+    pub fn summary_sentences(&self) -> Vec<String> {
         let table = self.bounds_from_table.then(|| TABLE_BOUNDS_WARNING.to_owned());
         let Some(claims) = &self.claims else {
-            return [self.promise("nobody")].into_iter().chain(table).collect();
+            return [self.guarantee_sentence("nobody")].into_iter().chain(table).collect();
         };
         let unit = match self.about.unit {
             Unit::Record => "one record",
@@ -17,7 +17,7 @@ impl PrivacyStatement {
         };
         let promise = format!(
             "{} with epsilon = {:.4}, delta = {:e} over the whole job ({}, {}).",
-            self.promise(unit),
+            self.guarantee_sentence(unit),
             claims.epsilon,
             claims.delta,
             self.adjacency,
@@ -33,7 +33,7 @@ impl PrivacyStatement {
 
 impl Claims {
     /// Describes the accountant that computed epsilon.
-    pub fn accounted(&self) -> String {
+    pub fn accountant_description(&self) -> String {
         match self.order {
             0 => format!("{}, by the distribution of the privacy loss", self.accountant),
             order => format!("{}, Renyi order {order}", self.accountant),

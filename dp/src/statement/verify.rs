@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use super::build::format_for;
 use super::{Claims, Mode, PrivacyStatement, ReleaseClaim, STATEMENT_FORMAT};
 use crate::accountant::Epsilon;
-use crate::budget::{Accountant, Guarantee, JobPrivacy, Planned};
+use crate::budget::{Accountant, Guarantee, JobPrivacy, ReleaseSeries};
 use crate::error::DpError;
 
 /// Relative difference allowed between processors, whose logarithms differ in the last place.
@@ -32,7 +32,8 @@ impl PrivacyStatement {
             return Err(mismatch("releases", &0, &"one entry at least"));
         };
         let mut kinds = BTreeSet::new();
-        let bad = claims.releases.iter().find(|r| !is_word(&r.kind) || !kinds.insert(&r.kind));
+        let bad =
+            claims.releases.iter().find(|r| !is_valid_kind(&r.kind) || !kinds.insert(&r.kind));
         if let Some(ReleaseClaim { kind, .. }) = bad {
             return Err(mismatch("release kind", kind, &"one plain word, once"));
         }
@@ -41,10 +42,10 @@ impl PrivacyStatement {
         }
         let planned = |claim: &ReleaseClaim| {
             let ReleaseClaim { kind, count, part, release, .. } = claim.clone();
-            Planned { kind, release, count, part }
+            ReleaseSeries { kind, release, count, part }
         };
         let others = others.iter().map(planned).collect();
-        let accountant = Accountant::named(&claims.accountant).unwrap_or_default();
+        let accountant = Accountant::from_name(&claims.accountant).unwrap_or_default();
         Ok(JobPrivacy { others, main: planned(main), delta: claims.delta, accountant })
     }
 
@@ -59,14 +60,14 @@ impl PrivacyStatement {
         // A statement in an earlier format is compared with that format's texts.
         let earlier = |newest: u32| self.format.clamp(1, newest);
         let derived = match self.mode {
-            Mode::None => Self::plain_in(earlier(STATEMENT_FORMAT), about),
+            Mode::None => Self::for_plain_job_in_format(earlier(STATEMENT_FORMAT), about),
             _ => {
                 let job = self.job()?;
                 let format = match job.accountant {
                     Accountant::Renyi => earlier(format_for(job.accountant)),
                     Accountant::Losses => format_for(job.accountant),
                 };
-                Self::for_job_in(format, &job, about)?
+                Self::for_job_in_format(format, &job, about)?
             }
         };
         let derived = match self.simulation {
@@ -74,16 +75,16 @@ impl PrivacyStatement {
             None => derived,
         };
         let derived = if self.bounds_from_table { derived.with_table_bounds() } else { derived };
-        same("mode", &self.mode, &derived.mode)?;
-        same("format", &self.format, &derived.format)?;
-        same("adjacency", &self.adjacency, &derived.adjacency)?;
-        same("not_covered", &self.not_covered, &derived.not_covered)?;
-        same("trust", &self.trust, &derived.trust)?;
-        same("cryptography", &self.cryptography, &derived.cryptography)?;
+        check_equal("mode", &self.mode, &derived.mode)?;
+        check_equal("format", &self.format, &derived.format)?;
+        check_equal("adjacency", &self.adjacency, &derived.adjacency)?;
+        check_equal("not_covered", &self.not_covered, &derived.not_covered)?;
+        check_equal("trust", &self.trust, &derived.trust)?;
+        check_equal("cryptography", &self.cryptography, &derived.cryptography)?;
         match (&self.claims, &derived.claims) {
             (Some(stated), Some(derived)) => compare(stated, derived)?,
             (None, None) => {}
-            (stated, derived) => same("claims", &stated.is_some(), &derived.is_some())?,
+            (stated, derived) => check_equal("claims", &stated.is_some(), &derived.is_some())?,
         }
         self.verify_estimates()?;
         match (&self.claims, self.about.audit_lower_bound) {
@@ -96,77 +97,77 @@ impl PrivacyStatement {
 }
 
 /// Restricts kind labels, because statements are untrusted and are displayed in terminals and web pages.
-fn is_word(kind: &str) -> bool {
+fn is_valid_kind(kind: &str) -> bool {
     (1..=32).contains(&kind.len()) && kind.bytes().all(|b| b.is_ascii_lowercase() || b == b'-')
 }
 
 fn compare(stated: &Claims, derived: &Claims) -> Result<(), DpError> {
-    same("nature", &stated.nature, &derived.nature)?;
-    same("accountant", &stated.accountant, &derived.accountant)?;
-    close("epsilon", stated.epsilon, derived.epsilon)?;
-    close("delta", stated.delta, derived.delta)?;
-    same("order", &stated.order, &derived.order)?;
-    same("orders", &stated.orders, &derived.orders)?;
+    check_equal("nature", &stated.nature, &derived.nature)?;
+    check_equal("accountant", &stated.accountant, &derived.accountant)?;
+    check_close("epsilon", stated.epsilon, derived.epsilon)?;
+    check_close("delta", stated.delta, derived.delta)?;
+    check_equal("order", &stated.order, &derived.order)?;
+    check_equal("orders", &stated.orders, &derived.orders)?;
     for (stated, derived) in stated.rdp.values().iter().zip(derived.rdp.values()) {
-        close("rdp", *stated, *derived)?;
+        check_close("rdp", *stated, *derived)?;
     }
-    same("adversaries", &stated.adversaries.len(), &derived.adversaries.len())?;
+    check_equal("adversaries", &stated.adversaries.len(), &derived.adversaries.len())?;
     for (stated, derived) in stated.adversaries.iter().zip(&derived.adversaries) {
-        same("adversary", &stated.adversary, &derived.adversary)?;
-        same("honest_shares", &stated.honest_shares, &derived.honest_shares)?;
+        check_equal("adversary", &stated.adversary, &derived.adversary)?;
+        check_equal("honest_shares", &stated.honest_shares, &derived.honest_shares)?;
         match (&stated.guarantee, &derived.guarantee) {
             (Some(stated), Some(derived)) => compare_guarantee(stated, derived)?,
-            (stated, derived) => same("guarantee", &stated.is_some(), &derived.is_some())?,
+            (stated, derived) => check_equal("guarantee", &stated.is_some(), &derived.is_some())?,
         }
     }
-    same("releases", &stated.releases.len(), &derived.releases.len())?;
+    check_equal("releases", &stated.releases.len(), &derived.releases.len())?;
     for (stated, derived) in stated.releases.iter().zip(&derived.releases) {
-        same("release kind", &stated.kind, &derived.kind)?;
-        same("release part", &stated.part, &derived.part)?;
-        same("sampler", &stated.sampler.name, &derived.sampler.name)?;
+        check_equal("release kind", &stated.kind, &derived.kind)?;
+        check_equal("release part", &stated.part, &derived.part)?;
+        check_equal("sampler", &stated.sampler.name, &derived.sampler.name)?;
         let (tv, expected) = (stated.sampler.total_variation, derived.sampler.total_variation);
-        close("total_variation", tv, expected)?;
+        check_close("total_variation", tv, expected)?;
         // Deserialising derives a release again; one that was changed in memory is caught here.
         let again = crate::mechanism::Release::derive(&stated.release.parameters)?;
-        same("release", &stated.release, &again)?;
+        check_equal("release", &stated.release, &again)?;
     }
-    same("sampling", &stated.sampling, &derived.sampling)?;
-    same("mechanism", &stated.mechanism, &derived.mechanism)?;
-    same("floating_point", &stated.floating_point, &derived.floating_point)
+    check_equal("sampling", &stated.sampling, &derived.sampling)?;
+    check_equal("mechanism", &stated.mechanism, &derived.mechanism)?;
+    check_equal("floating_point", &stated.floating_point, &derived.floating_point)
 }
 
 fn compare_guarantee(stated: &Guarantee, derived: &Guarantee) -> Result<(), DpError> {
-    close("adversary epsilon", stated.epsilon.epsilon, derived.epsilon.epsilon)?;
-    close("adversary delta", stated.epsilon.delta, derived.epsilon.delta)?;
-    same("adversary order", &stated.epsilon.order, &derived.epsilon.order)?;
+    check_close("adversary epsilon", stated.epsilon.epsilon, derived.epsilon.epsilon)?;
+    check_close("adversary delta", stated.epsilon.delta, derived.epsilon.delta)?;
+    check_equal("adversary order", &stated.epsilon.order, &derived.epsilon.order)?;
     let (s, d) = (&stated.delta_terms, &derived.delta_terms);
-    close("delta_terms.rounding", s.rounding, d.rounding)?;
+    check_close("delta_terms.rounding", s.rounding, d.rounding)?;
     // e^epsilon magnifies a difference of 1e-9 in a large epsilon.
     let magnified = 1.0 + d.at_epsilon;
-    within("delta_terms.sampler", s.sampler, d.sampler, magnified)?;
-    close("delta_terms.masking", s.masking, d.masking)?;
-    within("delta_terms.cryptography", s.cryptography, d.cryptography, magnified)?;
-    close("delta_terms.at_epsilon", s.at_epsilon, d.at_epsilon)?;
-    within("delta_terms.remaining", s.remaining, d.remaining, magnified)
+    check_within("delta_terms.sampler", s.sampler, d.sampler, magnified)?;
+    check_close("delta_terms.masking", s.masking, d.masking)?;
+    check_within("delta_terms.cryptography", s.cryptography, d.cryptography, magnified)?;
+    check_close("delta_terms.at_epsilon", s.at_epsilon, d.at_epsilon)?;
+    check_within("delta_terms.remaining", s.remaining, d.remaining, magnified)
 }
 
 /// Compares estimates with a wider tolerance, because Fourier transforms round differently on other processors.
 pub(super) fn compare_estimate(stated: Option<f64>, derived: Option<f64>) -> Result<(), DpError> {
     match (stated, derived) {
-        (Some(stated), Some(derived)) => within("pld_estimate", stated, derived, 1e3),
-        (stated, derived) => same("pld_estimate", &stated, &derived),
+        (Some(stated), Some(derived)) => check_within("pld_estimate", stated, derived, 1e3),
+        (stated, derived) => check_equal("pld_estimate", &stated, &derived),
     }
 }
 
-fn same<T: PartialEq + Debug>(field: &str, stated: &T, derived: &T) -> Result<(), DpError> {
+fn check_equal<T: PartialEq + Debug>(field: &str, stated: &T, derived: &T) -> Result<(), DpError> {
     if stated == derived { Ok(()) } else { Err(mismatch(field, stated, derived)) }
 }
 
-fn close(field: &str, stated: f64, derived: f64) -> Result<(), DpError> {
-    within(field, stated, derived, 1.0)
+fn check_close(field: &str, stated: f64, derived: f64) -> Result<(), DpError> {
+    check_within(field, stated, derived, 1.0)
 }
 
-fn within(field: &str, stated: f64, derived: f64, factor: f64) -> Result<(), DpError> {
+fn check_within(field: &str, stated: f64, derived: f64, factor: f64) -> Result<(), DpError> {
     let allowed = TOLERANCE * factor * stated.abs().max(derived.abs());
     if (stated - derived).abs() <= allowed {
         Ok(())

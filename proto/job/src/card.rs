@@ -36,6 +36,6 @@ impl CardSpec {
                 found.check(check_line(field, text, MAX_CARD_CHARS));
             }
         }
-        found.end()
+        found.into_result()
     }
 }

@@ -13,7 +13,7 @@ use crate::spec::{DataSpec, JobSpec, ModelSpec};
 ///
 /// # Errors
 /// If the text is not a manifest.
-pub fn manifest(text: &str) -> serde_json::Result<Manifest> {
+pub fn parse_manifest(text: &str) -> serde_json::Result<Manifest> {
     serde_json::from_str(text)
 }
 
@@ -21,7 +21,7 @@ pub fn manifest(text: &str) -> serde_json::Result<Manifest> {
 ///
 /// # Errors
 /// If it cannot be expressed in JSON.
-pub fn of_manifest(manifest: &Manifest) -> serde_json::Result<Value> {
+pub fn manifest_to_value(manifest: &Manifest) -> serde_json::Result<Value> {
     serde_json::to_value(manifest)
 }
 
@@ -37,7 +37,7 @@ pub fn job_to_string(job: &JobSpec) -> serde_json::Result<String> {
 ///
 /// # Errors
 /// If the text is not a `data` section.
-pub fn data(text: &str) -> serde_json::Result<DataSpec> {
+pub fn parse_data(text: &str) -> serde_json::Result<DataSpec> {
     serde_json::from_str(text)
 }
 
@@ -45,7 +45,7 @@ pub fn data(text: &str) -> serde_json::Result<DataSpec> {
 ///
 /// # Errors
 /// If the text is not a `model` section.
-pub fn model(text: &str) -> serde_json::Result<ModelSpec> {
+pub fn parse_model(text: &str) -> serde_json::Result<ModelSpec> {
     serde_json::from_str(text)
 }
 
@@ -53,22 +53,22 @@ pub fn model(text: &str) -> serde_json::Result<ModelSpec> {
 ///
 /// # Errors
 /// For a query job, which has no model.
-pub fn of_model(model: &ModelSpec) -> serde_json::Result<Value> {
+pub fn model_to_value(model: &ModelSpec) -> serde_json::Result<Value> {
     serde_json::to_value(model)
 }
 
 /// For `#[serde(serialize_with)]` on a model.
 ///
 /// # Errors
-/// Those of [`of_model`] and of the writer.
+/// Those of [`model_to_value`] and of the writer.
 pub fn write_model<S: Serializer>(model: &ModelSpec, to: S) -> Result<S::Ok, S::Error> {
-    of_model(model).map_err(ser::Error::custom)?.serialize(to)
+    model_to_value(model).map_err(ser::Error::custom)?.serialize(to)
 }
 
 /// For `#[serde(deserialize_with)]` on a model.
 ///
 /// # Errors
-/// Those of the reader and of [`model`].
+/// Those of the reader and of [`parse_model`].
 pub fn read_model<'de, D: Deserializer<'de>>(from: D) -> Result<ModelSpec, D::Error> {
-    model(&Value::deserialize(from)?.to_string()).map_err(de::Error::custom)
+    parse_model(&Value::deserialize(from)?.to_string()).map_err(de::Error::custom)
 }

@@ -16,13 +16,13 @@ pub use crate::version::MANIFEST_VERSION;
 pub struct JobHash(pub [u8; 32]);
 
 /// Hex prefix of a simulated job's nonce.
-const SIMULATED: &str = "73696d756c6174696f6e";
+const SIMULATED_NONCE_PREFIX: &str = "73696d756c6174696f6e";
 
 /// Returns the hex nonce of a simulated job. It marks the evidence itself as a simulation, whose noise gives no
 /// privacy.
 #[must_use]
 pub fn simulated_nonce(distinct: &[u8; 32]) -> String {
-    format!("{SIMULATED}{}", hex::encode(distinct))
+    format!("{SIMULATED_NONCE_PREFIX}{}", hex::encode(distinct))
 }
 
 /// One member of the roster.
@@ -133,7 +133,7 @@ impl Manifest {
         for (since, feature) in features(&self.spec) {
             if self.version()? < since {
                 let text =
-                    format!("version {} of the manifest knows no {}", self.version, feature.what);
+                    format!("version {} of the manifest knows no {}", self.version, feature.name);
                 return Err(SpecError::new(feature.field, text).into());
             }
         }
@@ -162,7 +162,7 @@ impl Manifest {
         if self.spec.query.is_some() {
             return Err(ManifestError::Start("a query cannot continue another job".to_owned()));
         }
-        if !self.version()?.goes_on() {
+        if !self.version()?.supports_continuation() {
             let text = format!("version {} does not support continuing another job", self.version);
             return Err(ManifestError::Start(text));
         }
@@ -179,13 +179,13 @@ impl Manifest {
     /// contains a hyphen and so never matches.
     #[must_use]
     pub fn is_simulated(&self) -> bool {
-        let distinct = self.nonce.strip_prefix(SIMULATED);
+        let distinct = self.nonce.strip_prefix(SIMULATED_NONCE_PREFIX);
         distinct.is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
     /// Returns the hash that identifies the job.
     pub fn hash(&self) -> Result<JobHash, ManifestError> {
-        Ok(JobHash::of(self.to_canonical()?.as_bytes()))
+        Ok(JobHash::from_canonical(self.to_canonical()?.as_bytes()))
     }
 
     /// Position of an agency in the roster.
@@ -196,7 +196,7 @@ impl Manifest {
 
 impl JobHash {
     /// Computes the job hash from a manifest's canonical bytes.
-    pub fn of(canonical: &[u8]) -> Self {
+    pub fn from_canonical(canonical: &[u8]) -> Self {
         Self(tributary_secagg::hash("tributary/job/v1", &[canonical]).0)
     }
 }
@@ -237,12 +237,13 @@ mod tests {
     /// An aggregator's nonce is the job's name followed by digits. No name may make a real job look simulated.
     #[test]
     fn no_name_of_a_job_makes_it_a_simulation() {
-        assert_eq!(hex::decode(SIMULATED).unwrap(), b"simulation");
+        assert_eq!(hex::decode(SIMULATED_NONCE_PREFIX).unwrap(), b"simulation");
         let manifest = job(JOB).manifest().clone();
         let is_simulated = |nonce| Manifest { nonce, ..manifest.clone() }.is_simulated();
         assert!(is_simulated(simulated_nonce(&[7; 32])));
-        let longest = format!("{SIMULATED}{}", "0".repeat(63 - SIMULATED.len()));
-        for name in [SIMULATED, longest.as_str()] {
+        let longest =
+            format!("{SIMULATED_NONCE_PREFIX}{}", "0".repeat(63 - SIMULATED_NONCE_PREFIX.len()));
+        for name in [SIMULATED_NONCE_PREFIX, longest.as_str()] {
             assert!(!is_simulated(format!("{name}-1f2e3d4c")), "{name}");
         }
     }

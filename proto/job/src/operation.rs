@@ -30,7 +30,7 @@ pub enum Operation {
 }
 
 /// The static properties of an operation.
-struct About {
+struct Properties {
     /// The name in JSON, policies and privacy statements: the variant's name in lower case.
     name: &'static str,
     /// The unique byte that identifies the operation in a round's context.
@@ -57,7 +57,7 @@ impl Operation {
     /// The operation that produces a model, for estimates made before a job is written.
     pub const MAIN: Self = Self::Training;
 
-    const fn about(self) -> About {
+    const fn properties(self) -> Properties {
         let (name, code, part, compares_groups) = match self {
             Self::Statistics => ("statistics", 1, Part::All, false),
             Self::Training => ("training", 2, Part::Trained, false),
@@ -67,48 +67,48 @@ impl Operation {
             Self::Direction => ("direction", 6, Part::All, true),
             Self::Attribution => ("attribution", 7, Part::Trained, true),
         };
-        About { name, code, part, compares_groups }
+        Properties { name, code, part, compares_groups }
     }
 
     /// Returns the name used in JSON, policies and privacy statements.
     #[must_use]
     pub fn name(self) -> &'static str {
-        self.about().name
+        self.properties().name
     }
 
     /// Looks up an operation by name.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == name)
     }
 
     /// Returns the byte that identifies the operation in a round's context.
     #[must_use]
     pub fn code(self) -> u8 {
-        self.about().code
+        self.properties().code
     }
 
     /// Returns the partition of privacy units that is summed when some are held out.
     #[must_use]
     pub fn part(self) -> Part {
-        self.about().part
+        self.properties().part
     }
 
     /// Whether the operation updates the model's parameters.
     #[must_use]
-    pub fn trains(self) -> bool {
+    pub fn is_training(self) -> bool {
         self == Self::Training
     }
 
     /// Whether the operation evaluates the model.
     #[must_use]
-    pub fn measures(self) -> bool {
+    pub fn is_evaluation(self) -> bool {
         self == Self::Evaluation
     }
 
     /// Whether the operation answers a query.
     #[must_use]
-    pub fn answers(self) -> bool {
+    pub fn is_query(self) -> bool {
         self == Self::Query
     }
 
@@ -116,7 +116,7 @@ impl Operation {
     /// does not include these.
     #[must_use]
     pub fn compares_groups(self) -> bool {
-        self.about().compares_groups
+        self.properties().compares_groups
     }
 
     /// Whether the sum contains per-agency values.
@@ -126,7 +126,7 @@ impl Operation {
     }
 
     /// Whether counts in the sum determine feature standardisation or the fairness verdict.
-    pub(crate) fn decides(self) -> bool {
+    pub(crate) fn has_decisive_counts(self) -> bool {
         matches!(self, Self::Statistics | Self::Fairness)
     }
 
@@ -144,10 +144,10 @@ mod tests {
     #[test]
     fn each_kind_has_one_word_and_one_byte() {
         for (i, kind) in Operation::ALL.into_iter().enumerate() {
-            assert_eq!(Operation::named(kind.name()), Some(kind));
+            assert_eq!(Operation::from_name(kind.name()), Some(kind));
             assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
             assert!(Operation::ALL[..i].iter().all(|other| other.code() != kind.code()));
         }
-        assert_eq!(Operation::named("gossip"), None);
+        assert_eq!(Operation::from_name("gossip"), None);
     }
 }

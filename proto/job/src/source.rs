@@ -89,7 +89,7 @@ pub struct SourceError(pub String);
 impl ApprovalKind {
     /// Returns the description used in provenance documents.
     #[must_use]
-    pub fn words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Policy => "the agency's policy",
             Self::Steward => "a data steward, for this job",
@@ -143,7 +143,8 @@ impl SignedSource {
     /// If either check fails or the statement is malformed.
     pub fn verify(&self, key: &VerifyingKey) -> Result<SourceStatement, SourceError> {
         let signature = hex::decode(&self.signature).ok().and_then(|bytes| bytes.try_into().ok());
-        let signature = signature.ok_or_else(|| SourceError("its signature is malformed".to_owned()))?;
+        let signature =
+            signature.ok_or_else(|| SourceError("its signature is malformed".to_owned()))?;
         let statement = SourceStatement::verify(&self.statement, &signature, key)?;
         let card = self.card.as_ref().map(|card| {
             let hash: Digest = crate::catalogue::card_digest(card.as_bytes());
@@ -164,7 +165,7 @@ impl SignedSource {
         let claimed = serde_json::from_str::<SourceStatement>(&self.statement);
         let agency = claimed.map_err(|error| SourceError(error.to_string()))?.agency;
         let refuse = |problem: &str| SourceError(format!("of {agency:?}: {problem}"));
-        let key = key_of(&agency, job).ok_or_else(|| refuse("not an agency of this job"))?;
+        let key = agency_key(&agency, job).ok_or_else(|| refuse("not an agency of this job"))?;
         let statement = self.verify(key).map_err(|SourceError(problem)| refuse(&problem))?;
         if statement.job != job.hash().to_string() {
             return Err(refuse("signed for another job"));
@@ -187,7 +188,7 @@ impl SignedWithdrawal {
     pub fn verify_in(&self, job: &Job) -> Result<(), String> {
         let Self { agency, dataset, at, signature } = self;
         let refuse = |problem: &str| format!("of {agency:?}: {problem}");
-        let key = key_of(agency, job).ok_or_else(|| refuse("not an agency of this job"))?;
+        let key = agency_key(agency, job).ok_or_else(|| refuse("not an agency of this job"))?;
         if *dataset != job.spec().dataset {
             return Err(refuse("about a dataset other than the job's"));
         }
@@ -198,7 +199,7 @@ impl SignedWithdrawal {
 }
 
 /// The key of an agency in a job.
-fn key_of<'a>(agency: &str, job: &'a Job) -> Option<&'a VerifyingKey> {
+fn agency_key<'a>(agency: &str, job: &'a Job) -> Option<&'a VerifyingKey> {
     job.roster().member(NodeIndex(job.manifest().index_of(agency)?))
 }
 

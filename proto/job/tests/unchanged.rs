@@ -272,7 +272,7 @@ fn questions_are_what_they_were() {
     let mut out = String::new();
     for (name, query) in [("rows", rows), ("persons", persons)] {
         let query = serde_json::from_value(query).unwrap();
-        let mut spec = JobSpec::question(query, "flights", &agencies, 1e-6).unwrap();
+        let mut spec = JobSpec::from_query(query, "flights", &agencies, 1e-6).unwrap();
         // The value with which the snapshot was made; a job sets its own minimum.
         spec.secure_aggregation.min_survivors = 3;
         let name = format!("{name}: {}", spec.name);
@@ -304,7 +304,7 @@ fn the_noise_of_questions_is_what_it_was() {
     let mut out = String::new();
     for (name, query) in [("rows", rows), ("persons", persons)] {
         let query = serde_json::from_value(query).unwrap();
-        let mut spec = JobSpec::question(query, "flights", &agencies, 1e-6).unwrap();
+        let mut spec = JobSpec::from_query(query, "flights", &agencies, 1e-6).unwrap();
         spec.secure_aggregation.min_survivors = 3;
         let name = format!("{name}: {}", spec.name);
         describe(&mut out, &name, &spec, RECORDS, &VERSIONS_OF_NORMS);
@@ -321,7 +321,7 @@ fn networks_that_jobs_bring_are_what_they_were() {
     let mut out = String::new();
     for (name, spec) in &samples {
         describe(&mut out, name, spec, RECORDS, &VERSIONS_OF_NETWORKS);
-        writeln!(out, "  {}", spec.model.family().in_words(spec.data.output_width())).unwrap();
+        writeln!(out, "  {}", spec.model.family().describe(spec.data.output_width())).unwrap();
     }
     assert_eq!(samples.len(), 3);
     insta::assert_snapshot!("networks", out);

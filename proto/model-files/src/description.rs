@@ -70,8 +70,8 @@ impl ModelDescription {
     /// The tensors of the file.
     pub fn layout(&self) -> ParameterLayout {
         let (inputs, outputs) = (self.data.input_width(), self.data.output_width());
-        let whole = ParameterLayout::of(&self.model, inputs, outputs);
-        let parts = Personal::of(&whole, &self.personal).filter(|_| self.agency.is_none());
+        let whole = ParameterLayout::from_model(&self.model, inputs, outputs);
+        let parts = Personal::new(&whole, &self.personal).filter(|_| self.agency.is_none());
         parts.map_or(whole, |parts| parts.shared().clone())
     }
 
@@ -99,7 +99,7 @@ impl ModelDescription {
         }
         for (key, text) in [
             (KEY_DATA, canonical_json(&self.data)),
-            (KEY_MODEL, json::of_model(&self.model).and_then(|model| canonical_json(&model))),
+            (KEY_MODEL, json::model_to_value(&self.model).and_then(|model| canonical_json(&model))),
             (KEY_NORMALISATION, canonical_json(&normalisation)),
         ] {
             out.insert(key.to_owned(), text.map_err(|e| DescriptionError::new(key, e))?);
@@ -116,13 +116,14 @@ impl ModelDescription {
         if text(KEY_FORMAT)? != FORMAT {
             return Err(DescriptionError::new(KEY_FORMAT, format!("this software reads {FORMAT}")));
         }
-        let data = json::data(text(KEY_DATA)?).map_err(|e| DescriptionError::new(KEY_DATA, e))?;
+        let data =
+            json::parse_data(text(KEY_DATA)?).map_err(|e| DescriptionError::new(KEY_DATA, e))?;
         data.validate().map_err(|e| DescriptionError::new(KEY_DATA, e))?;
         let model =
-            json::model(text(KEY_MODEL)?).map_err(|e| DescriptionError::new(KEY_MODEL, e))?;
+            json::parse_model(text(KEY_MODEL)?).map_err(|e| DescriptionError::new(KEY_MODEL, e))?;
         let value: Value = parse(KEY_NORMALISATION, text(KEY_NORMALISATION)?)?;
         let (mean, inverse_sd) = (floats(&value, "mean")?, floats(&value, "inverse_sd")?);
-        let expected = model.standardised(&data);
+        let expected = model.standardised_count(&data);
         if mean.len() != expected || inverse_sd.len() != expected {
             let problem =
                 format!("needs {expected} means and scales, one per standardised feature");

@@ -75,7 +75,7 @@ pub struct ModelFile {
 }
 
 /// Longest header that the format allows, bytes.
-const MAX_HEADER: u64 = 100_000_000;
+const MAX_HEADER_BYTES: u64 = 100_000_000;
 
 /// The file-level metadata in a safetensors header.
 #[derive(Deserialize)]
@@ -107,10 +107,11 @@ pub fn encode_model(
     for tensor in &tensors {
         let start = end;
         end += tensor.len() * 4;
-        let about = json!({ "dtype": "F32", "shape": tensor.shape, "data_offsets": [start, end] });
-        header.insert(tensor.name.clone(), about);
+        let tensor_info =
+            json!({ "dtype": "F32", "shape": tensor.shape, "data_offsets": [start, end] });
+        header.insert(tensor.name.clone(), tensor_info);
     }
-    let mut out = begin(&Value::Object(header), end)?;
+    let mut out = encode_header(&Value::Object(header), end)?;
     for tensor in tensors {
         let values = &parameters[tensor.offset..tensor.offset + tensor.len()];
         let start = out.len();
@@ -178,7 +179,7 @@ pub fn read_model(path: &Path, layout: &ParameterLayout) -> Result<ModelFile, Ex
 ///
 /// # Errors
 /// As [`decode_model`], [`ExportError::Io`], or [`ExportError::Description`].
-pub fn read_described(path: &Path) -> Result<(ModelDescription, Vec<f32>), ExportError> {
+pub fn read_with_description(path: &Path) -> Result<(ModelDescription, Vec<f32>), ExportError> {
     let (description, file) = read_with_metadata(path)?;
     Ok((description, file.parameters))
 }
@@ -186,20 +187,20 @@ pub fn read_described(path: &Path) -> Result<(ModelDescription, Vec<f32>), Expor
 /// Reads a model file and its description, also returning metadata keys outside the description.
 ///
 /// # Errors
-/// As [`read_described`].
+/// As [`read_with_description`].
 pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), ExportError> {
     let bytes = read_file(path)?;
     let description = ModelDescription::from_metadata(&metadata(&bytes)?)?;
     let (inputs, outputs) = (description.data.input_width(), description.data.output_width());
-    let room = bytes.len() / 4;
-    let refuse = |expected| Err(ExportError::Length { expected, found: room });
+    let capacity = bytes.len() / 4;
+    let refuse = |expected| Err(ExportError::Length { expected, found: capacity });
     // Metadata may claim any size. Build a layout only if the file is large enough to hold it or, for a file without
     // the personalised tensors, if the model is within the job limits.
     let partial = !description.personal.is_empty() && description.agency.is_none();
     let claimed = description.model.parameters(inputs, outputs);
     let possible = match claimed {
         Some(d) if partial => d <= MAX_PARAMETERS && description.model.validate().is_ok(),
-        Some(d) => d <= room as u64,
+        Some(d) => d <= capacity as u64,
         None => false,
     };
     if !possible {
@@ -207,7 +208,7 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     }
     description.check_model()?;
     let layout = description.layout();
-    if layout.total() > room {
+    if layout.total() > capacity {
         return refuse(layout.total());
     }
     let file = decode_model(&bytes, &layout)?;
@@ -224,7 +225,7 @@ pub fn read_description(path: &Path) -> Result<ModelDescription, ExportError> {
     let mut length = [0; 8];
     file.read_exact(&mut length).map_err(io)?;
     let length = u64::from_le_bytes(length);
-    if length > MAX_HEADER {
+    if length > MAX_HEADER_BYTES {
         return Err(SafeTensorError::HeaderTooLarge.into());
     }
     let mut header = Vec::new();
@@ -237,7 +238,7 @@ pub fn read_description(path: &Path) -> Result<ModelDescription, ExportError> {
 }
 
 /// Atomically writes a file derived from `source`, with the same permissions as `source`.
-pub(crate) fn write_for_readers_of(
+pub(crate) fn write_with_permissions_of(
     source: &Path,
     path: &Path,
     bytes: &[u8],
@@ -266,18 +267,18 @@ pub(crate) fn sorted_header(bytes: &[u8]) -> Result<Vec<u8>, ExportError> {
     let (header, data) = bytes[8..].split_at(length);
     let header: Value =
         serde_json::from_slice(header).map_err(|e| ExportError::Header(e.to_string()))?;
-    let mut out = begin(&header, data.len())?;
+    let mut out = encode_header(&header, data.len())?;
     out.extend_from_slice(data);
     Ok(out)
 }
 
 /// Encodes the length prefix and padded header, reserving capacity for the tensor data.
-fn begin(header: &Value, room: usize) -> Result<Vec<u8>, ExportError> {
+fn encode_header(header: &Value, capacity: usize) -> Result<Vec<u8>, ExportError> {
     let mut header = canonical_json(header).map_err(|e| ExportError::Header(e.to_string()))?;
     while !header.len().is_multiple_of(8) {
         header.push(' ');
     }
-    let mut out = Vec::with_capacity(8 + header.len() + room);
+    let mut out = Vec::with_capacity(8 + header.len() + capacity);
     out.extend_from_slice(&(header.len() as u64).to_le_bytes());
     out.extend_from_slice(header.as_bytes());
     Ok(out)
@@ -295,7 +296,7 @@ mod tests {
 
     fn layout() -> ParameterLayout {
         let ModelDescription { model, data, .. } = example();
-        ParameterLayout::of(&model, data.input_width(), data.output_width())
+        ParameterLayout::from_model(&model, data.input_width(), data.output_width())
     }
 
     #[test]
@@ -311,7 +312,7 @@ mod tests {
                 file,
                 ModelFile { parameters: parameters.clone(), metadata: metadata.clone() }
             );
-            assert_eq!(read_described(&path).unwrap(), (example(), parameters));
+            assert_eq!(read_with_description(&path).unwrap(), (example(), parameters));
         }
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left");
         let missing = dir.path().join("no-folder").join("model.safetensors");
@@ -334,7 +335,7 @@ mod tests {
     #[test]
     fn the_bytes_are_those_of_the_library() {
         let hidden = vec![3; 11];
-        let layout = ParameterLayout::of(&ModelSpec::Mlp(family::Mlp { hidden }), 4, 2);
+        let layout = ParameterLayout::from_model(&ModelSpec::Mlp(family::Mlp { hidden }), 4, 2);
         let parameters = layout.initial_parameters(5);
         for metadata in [example().to_metadata().unwrap(), BTreeMap::new()] {
             let bytes: Vec<u8> = parameters.iter().flat_map(|v| v.to_le_bytes()).collect();
@@ -374,7 +375,8 @@ mod tests {
         assert!(matches!(short, Err(ExportError::Length { .. })));
         let bytes = encode_model(&layout, &parameters, &BTreeMap::new()).unwrap();
         for (hidden, inputs) in [(vec![2], 4), (vec![2, 2], 3), (vec![], 3), (vec![3], 3)] {
-            let other = ParameterLayout::of(&ModelSpec::Mlp(family::Mlp { hidden }), inputs, 1);
+            let other =
+                ParameterLayout::from_model(&ModelSpec::Mlp(family::Mlp { hidden }), inputs, 1);
             let error = decode_model(&bytes, &other).unwrap_err();
             assert!(matches!(error, ExportError::Tensor { .. }), "{error}");
         }
@@ -396,13 +398,13 @@ mod tests {
             let (layout, metadata) = (description.layout(), description.to_metadata().unwrap());
             let parameters = layout.initial_parameters(1);
             write_model(&path, &layout, &parameters, &metadata).unwrap();
-            assert_eq!(read_described(&path).unwrap(), (description, parameters));
+            assert_eq!(read_with_description(&path).unwrap(), (description, parameters));
         }
         let giant = ModelSpec::Mlp(family::Mlp { hidden: vec![u32::MAX; 8] });
         let personal = vec!["layers.0".to_owned()];
         let giant = ModelDescription { model: giant, personal, ..example() }.to_metadata().unwrap();
         write_model(&path, &layout(), &layout().initial_parameters(1), &giant).unwrap();
-        assert!(matches!(read_described(&path), Err(ExportError::Length { .. })));
+        assert!(matches!(read_with_description(&path), Err(ExportError::Length { .. })));
     }
 
     #[test]
@@ -414,7 +416,7 @@ mod tests {
         let layout = layout();
         let metadata = giant.to_metadata().unwrap();
         write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
-        assert!(matches!(read_described(&path), Err(ExportError::Length { .. })));
+        assert!(matches!(read_with_description(&path), Err(ExportError::Length { .. })));
         // A width of zero gives no parameters, but the layout would still list four billion layers.
         giant.model = ModelSpec::Decoder(family::Decoder {
             layers: u32::MAX,
@@ -427,7 +429,7 @@ mod tests {
         });
         let metadata = giant.to_metadata().unwrap();
         write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
-        assert!(matches!(read_described(&path), Err(ExportError::Description(_))));
+        assert!(matches!(read_with_description(&path), Err(ExportError::Description(_))));
     }
 
     proptest! {

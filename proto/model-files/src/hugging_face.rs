@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tributary_job::family::Export;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
-use crate::export::{ExportError, Files, read_description, read_file, write_for_readers_of};
+use crate::export::{ExportError, Files, read_description, read_file, write_with_permissions_of};
 use crate::{peft, xgboost};
 
 /// Name of the file, in the same folder as `model.safetensors`.
@@ -18,19 +18,20 @@ pub const FILE: &str = "config.json";
 /// # Errors
 /// [`ExportError::Io`] or, for adapters, any error in the model file.
 pub fn write_config(
-    beside: &Path,
+    model_path: &Path,
     model: &ModelSpec,
     data: &DataSpec,
 ) -> Result<Option<PathBuf>, ExportError> {
-    let is_read = matches!(model.family().export(data), Export::Trees(_) | Export::Adapters(_));
-    let file = if is_read { read_file(beside)? } else { Vec::new() };
+    let needs_weights =
+        matches!(model.family().export(data), Export::Trees(_) | Export::Adapters(_));
+    let file = if needs_weights { read_file(model_path)? } else { Vec::new() };
     let mut last = None;
-    for (name, content) in files(&file, model, data)? {
-        let path = beside.with_file_name(name);
+    for (name, content) in companion_files(&file, model, data)? {
+        let path = model_path.with_file_name(name);
         let written = match name {
             // If the model file itself has this name, do not overwrite it: it also contains the head.
-            peft::TENSORS if path == beside => continue,
-            peft::TENSORS | xgboost::FILE => write_for_readers_of(beside, &path, &content),
+            peft::TENSORS if path == model_path => continue,
+            peft::TENSORS | xgboost::FILE => write_with_permissions_of(model_path, &path, &content),
             _ => tributary_files::replace(&path, &content, None),
         };
         written.map_err(ExportError::io(&path))?;
@@ -43,7 +44,11 @@ pub fn write_config(
 ///
 /// # Errors
 /// For adapters, any error in the model file.
-pub fn files(file: &[u8], model: &ModelSpec, data: &DataSpec) -> Result<Files, ExportError> {
+pub fn companion_files(
+    file: &[u8],
+    model: &ModelSpec,
+    data: &DataSpec,
+) -> Result<Files, ExportError> {
     Ok(match model.family().export(data) {
         Export::Tensors => Vec::new(),
         Export::Trees(trees) => {
@@ -58,9 +63,9 @@ pub fn files(file: &[u8], model: &ModelSpec, data: &DataSpec) -> Result<Files, E
 ///
 /// # Errors
 /// As [`write_config`], and if the file describes no model.
-pub fn write_config_of(beside: &Path) -> Result<Option<PathBuf>, ExportError> {
-    let description = read_description(beside)?;
-    write_config(beside, &description.model, &description.data)
+pub fn write_config_from_metadata(model_path: &Path) -> Result<Option<PathBuf>, ExportError> {
+    let description = read_description(model_path)?;
+    write_config(model_path, &description.model, &description.data)
 }
 
 #[cfg(test)]
@@ -74,9 +79,9 @@ mod tests {
     fn a_transformer_has_a_configuration_and_columns_have_none() {
         let data = DataSpec::new(LabelSpec::next_token(), Vec::new());
         let folder = tempfile::tempdir().unwrap();
-        let beside = folder.path().join("model.safetensors");
+        let model_path = folder.path().join("model.safetensors");
         let mlp = ModelSpec::Mlp(Mlp { hidden: vec![] });
-        assert_eq!(write_config(&beside, &mlp, &data).unwrap(), None);
+        assert_eq!(write_config(&model_path, &mlp, &data).unwrap(), None);
         let encoder = ModelSpec::Encoder(Encoder {
             kind: EncoderKind::Bert,
             origin: None,
@@ -92,10 +97,10 @@ mod tests {
             pairs: false,
             microbatch: 4,
         });
-        let path = write_config(&beside, &encoder, &data).unwrap().unwrap();
+        let path = write_config(&model_path, &encoder, &data).unwrap().unwrap();
         let written = std::fs::read(path).unwrap();
         let read: Value = serde_json::from_slice(&written).unwrap();
-        assert_eq!(files(&[], &encoder, &data).unwrap(), [(FILE, written)]);
+        assert_eq!(companion_files(&[], &encoder, &data).unwrap(), [(FILE, written)]);
         assert_eq!(read["architectures"], json!(["BertForMaskedLM"]));
     }
 }

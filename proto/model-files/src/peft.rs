@@ -23,7 +23,7 @@ pub const TENSORS: &str = "adapter_model.safetensors";
 const PREFIX: &str = "base_model.model.";
 
 /// Suffixes of the two LoRA matrices.
-const PARTS: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
+const LORA_SUFFIXES: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
 
 /// Builds both PEFT files from the bytes of a model file. Returns no files if no adapter is complete, because part of
 /// each is personalised.
@@ -34,31 +34,33 @@ pub(crate) fn files(model: &[u8], export: &AdapterExport<'_>) -> Result<Files, E
     let (_, header) = SafeTensors::read_metadata(model)?;
     let file = SafeTensors::deserialize(model)?;
     let names = file.names();
-    let maps = adapted(&names);
-    if maps.is_empty() {
+    let modules = adapted_modules(&names);
+    if modules.is_empty() {
         return Ok(Vec::new());
     }
-    let names = maps.iter().flat_map(|map| PARTS.map(|part| format!("{PREFIX}{map}{part}")));
+    let names = modules
+        .iter()
+        .flat_map(|module| LORA_SUFFIXES.map(|part| format!("{PREFIX}{module}{part}")));
     let tensors: Vec<_> = names
         .map(|name| file.tensor(&name).map(|tensor| (name, tensor)))
         .collect::<Result<_, _>>()?;
     let mut metadata = header.metadata().clone().unwrap_or_default();
     metadata.retain(|key, _| ["format", KEY_JOB].contains(&key.as_str()));
     let tensors = sorted_header(&serialize(tensors, Some(metadata))?)?;
-    let config = format!("{:#}\n", config(export, &maps)).into_bytes();
+    let config = format!("{:#}\n", config(export, &modules)).into_bytes();
     Ok(vec![(TENSORS, tensors), (CONFIG, config)])
 }
 
 /// Returns the `BertModel` names of the modules for which both LoRA matrices are present.
-fn adapted<'a>(names: &[&'a str]) -> BTreeSet<&'a str> {
-    let [a, b] = PARTS.map(|part| -> BTreeSet<&'a str> {
+fn adapted_modules<'a>(names: &[&'a str]) -> BTreeSet<&'a str> {
+    let [a, b] = LORA_SUFFIXES.map(|part| -> BTreeSet<&'a str> {
         let names = names.iter().copied();
         names.filter_map(|name| name.strip_prefix(PREFIX)?.strip_suffix(part)).collect()
     });
     a.intersection(&b).copied().collect()
 }
 
-fn config(export: &AdapterExport<'_>, maps: &BTreeSet<&str>) -> Value {
+fn config(export: &AdapterExport<'_>, modules: &BTreeSet<&str>) -> Value {
     let AdapterExport { lora, base, task, transposed } = *export;
     json!({
         "peft_type": "LORA",
@@ -72,7 +74,7 @@ fn config(export: &AdapterExport<'_>, maps: &BTreeSet<&str>) -> Value {
         "fan_in_fan_out": transposed,
         "use_rslora": false,
         // Use full names: PEFT matches suffixes, and `output.dense` matches two modules per block.
-        "target_modules": maps,
+        "target_modules": modules,
         "inference_mode": true,
     })
 }
@@ -88,8 +90,8 @@ mod tests {
 
     use super::*;
     use crate::ModelDescription;
-    use crate::export::{read_described, write_model};
-    use crate::hugging_face::{self, write_config, write_config_of};
+    use crate::export::{read_with_description, write_model};
+    use crate::hugging_face::{self, write_config, write_config_from_metadata};
 
     fn adapters(targets: &[LoraTarget], layers: Option<u32>) -> ModelDescription {
         let text = TextSpec {
@@ -148,18 +150,23 @@ mod tests {
         let config = json_of(&release(&path, &description).unwrap());
         // The same export can be produced from the model file alone.
         fs::remove_file(folder.path().join(TENSORS)).unwrap();
-        assert_eq!(json_of(&write_config_of(&path).unwrap().unwrap()), config);
+        assert_eq!(json_of(&write_config_from_metadata(&path).unwrap().unwrap()), config);
         assert_eq!(config["peft_type"], "LORA");
         assert_eq!((&config["r"], &config["lora_alpha"]), (&json!(2), &json!(4.0)));
-        let map = |layer: u32, map: &str| format!("encoder.layer.{layer}.{map}");
-        let maps: Vec<String> = [1, 2]
+        let module = |layer: u32, module: &str| format!("encoder.layer.{layer}.{module}");
+        let modules: Vec<String> = [1, 2]
             .into_iter()
-            .flat_map(|layer| [map(layer, "attention.self.query"), map(layer, "output.dense")])
+            .flat_map(|layer| {
+                [module(layer, "attention.self.query"), module(layer, "output.dense")]
+            })
             .collect();
-        assert_eq!(config["target_modules"], json!(maps));
+        assert_eq!(config["target_modules"], json!(modules));
 
-        let files =
-            hugging_face::files(&fs::read(&path).unwrap(), &description.model, &description.data);
+        let files = hugging_face::companion_files(
+            &fs::read(&path).unwrap(),
+            &description.model,
+            &description.data,
+        );
         for (name, content) in files.unwrap() {
             assert!(fs::read(folder.path().join(name)).unwrap() == content, "{name}");
         }
@@ -189,7 +196,7 @@ mod tests {
         let path = folder.path().join(TENSORS);
         let description = adapters(&[LoraTarget::Up], None);
         release(&path, &description).unwrap();
-        assert_eq!(read_described(&path).unwrap().0, description);
+        assert_eq!(read_with_description(&path).unwrap().0, description);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
     }
 
@@ -198,7 +205,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model.safetensors");
         let both = adapters(&[LoraTarget::Query, LoraTarget::Value], Some(1));
-        let layout = ParameterLayout::of(&both.model, 6, 1);
+        let layout = ParameterLayout::from_model(&both.model, 6, 1);
         let kept = |part: &str| -> Vec<String> {
             let names = layout.tensors().iter().map(|tensor| tensor.name.clone());
             names.filter(|name| name.contains(part)).collect()

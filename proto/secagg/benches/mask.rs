@@ -100,7 +100,7 @@ fn sharing(criterion: &mut Criterion) {
         let few: Vec<&[u8; 32]> = shares.iter().take(threshold).map(|share| &**share).collect();
         let held = slots.get(..threshold).expect("enough slots");
         group.bench_function(BenchmarkId::new("open", n), |bencher| {
-            bencher.iter(|| Interpolation::at_zero(black_box(held)).map(|at| at.secret(&few)));
+            bencher.iter(|| Interpolation::at_zero(black_box(held)).map(|at| at.reconstruct(&few)));
         });
     }
     group.finish();

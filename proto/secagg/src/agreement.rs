@@ -109,7 +109,7 @@ pub(crate) fn confirmation(
 ) -> Result<[u8; 32], Fault> {
     let (from, to) = (from.to_bytes(), to.to_bytes());
     let salt = hash("confirmation salt", &[&transcript.0, &from, &to, ciphertext]);
-    let input = joined(&[secret.expose(), point.expose()]);
+    let input = concat_secrets(&[secret.expose(), point.expose()]);
     let mut out = [0u8; 32];
     extract_and_expand(&salt, &input, "confirmation", &[&from, &to], &mut out)?;
     Ok(out)
@@ -123,7 +123,7 @@ pub(crate) struct Direction<'a> {
 }
 
 /// Derives the first chain key of the pair's ratchet. The order of the two directions does not affect the result.
-pub(crate) fn first_link(
+pub(crate) fn derive_first_chain_key(
     transcript: &Digest,
     one: &Direction<'_>,
     other: &Direction<'_>,
@@ -132,12 +132,12 @@ pub(crate) fn first_link(
     let (low, high) = if one.from < other.from { (one, other) } else { (other, one) };
     let (i, j) = (low.from.to_bytes(), high.from.to_bytes());
     let salt = hash("root salt", &[&transcript.0, &i, &j, low.ciphertext, high.ciphertext]);
-    let input = joined(&[low.secret.expose(), high.secret.expose(), point.expose()]);
+    let input = concat_secrets(&[low.secret.expose(), high.secret.expose(), point.expose()]);
     ChainKey::filled(|out| extract_and_expand(&salt, &input, "chain", &[], out))
 }
 
 /// Concatenation of secrets of fixed length, allocated once and wiped.
-fn joined(secrets: &[&[u8; 32]]) -> Zeroizing<Vec<u8>> {
+fn concat_secrets(secrets: &[&[u8; 32]]) -> Zeroizing<Vec<u8>> {
     let mut joined = Zeroizing::new(Vec::with_capacity(secrets.len() * 32));
     for secret in secrets {
         joined.extend_from_slice(secret.as_slice());
@@ -193,7 +193,9 @@ mod tests {
             confirm(j, i, &ct_ij, &ss_ij, &x_a).unwrap()
         );
         let direction = |from, ciphertext, secret| Direction { from, ciphertext, secret };
-        let chain = |one, other, x: &_| *first_link(&transcript, &one, &other, x).unwrap().expose();
+        let chain = |one, other, x: &_| {
+            *derive_first_chain_key(&transcript, &one, &other, x).unwrap().expose()
+        };
         let at_a = chain(direction(i, &*ct_ij, &ss_ij), direction(j, &*ct_ji, &ss_ji_a), &x_a);
         let at_b = chain(direction(j, &*ct_ji, &ss_ji), direction(i, &*ct_ij, &ss_ij_b), &x_b);
         assert_eq!(at_a, at_b);

@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn list<T>(
         &mut self,
         limit: u16,
-        least: usize,
+        min_element_bytes: usize,
         mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
         let count = self.u16()?;
@@ -173,7 +173,7 @@ impl<'a> Reader<'a> {
             return Err(DecodeError::Malformed("a list has more entries than the roster members"));
         }
         let count = usize::from(count);
-        if count.saturating_mul(least) > self.rest.len() {
+        if count.saturating_mul(min_element_bytes) > self.rest.len() {
             return Err(DecodeError::Truncated);
         }
         let mut list = Vec::with_capacity(count);
@@ -193,10 +193,10 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length-prefixed byte string of at most `max_bytes` bytes.
-    pub(crate) fn blob(&mut self, most: usize) -> Result<Vec<u8>, DecodeError> {
+    pub(crate) fn blob(&mut self, max_bytes: usize) -> Result<Vec<u8>, DecodeError> {
         let length = self.u32()? as usize;
-        if length > most {
-            return Err(DecodeError::TooLarge { length, limit: most });
+        if length > max_bytes {
+            return Err(DecodeError::TooLarge { length, limit: max_bytes });
         }
         self.raw(length).map(<[u8]>::to_vec)
     }

@@ -100,7 +100,7 @@ mod tests {
         let (full, other) = (NodeSet::full(3), hash("other", &[]));
         let mut seen = vec![context(&roster, &Digest::ZERO, &view, &full)];
         seen.push(context(&roster, &other, &view, &full));
-        seen.push(context(&roster, &Digest::ZERO, &view, &NodeSet::of(3, [NodeIndex(1)])));
+        seen.push(context(&roster, &Digest::ZERO, &view, &NodeSet::from_nodes(3, [NodeIndex(1)])));
         for changed in [
             RoundView { round: 2, ..view.clone() },
             RoundView { attempt: 2, ..view.clone() },

@@ -16,23 +16,23 @@ use crate::secret::{EscrowSeed, EscrowShare, SelfSeed, SelfShare, ShareKey};
 use crate::shamir;
 
 /// Bytes of the nonce in front of a sealed pair.
-const NONCE: usize = 12;
+const NONCE_BYTES: usize = 12;
 
 /// The two shares one holder has of one dealer.
 pub(crate) struct SharePair {
-    pub(crate) of_self: SelfShare,
-    pub(crate) of_escrow: EscrowShare,
+    pub(crate) self_share: SelfShare,
+    pub(crate) escrow_share: EscrowShare,
 }
 
 impl SharePair {
     /// Hash of the share of the self seed, as its dealer publishes it.
     pub(crate) fn self_hash(&self, ctx: &Digest, from: NodeIndex, to: NodeIndex) -> Digest {
-        self_share_hash(ctx, from, to, self.of_self.expose())
+        self_share_hash(ctx, from, to, self.self_share.expose())
     }
 
     /// Hash of the share of the escrow key, as its dealer publishes it.
     pub(crate) fn escrow_hash(&self, ctx: &Digest, from: NodeIndex, to: NodeIndex) -> Digest {
-        escrow_share_hash(ctx, from, to, self.of_escrow.expose())
+        escrow_share_hash(ctx, from, to, self.escrow_share.expose())
     }
 
     /// Seals the pair for its holder with AES-256-GCM. Context, dealer and holder are the associated data.
@@ -47,8 +47,8 @@ impl SharePair {
         to: NodeIndex,
         rng: &mut dyn RngCore,
     ) -> Result<[u8; SEALED_SHARES], Fault> {
-        let aad = Aad::from(associated(ctx, from, to));
-        self.seal_with(key, aad, (!fips::is_on()).then_some(rng))
+        let aad = Aad::from(associated_data(ctx, from, to));
+        self.seal_with(key, aad, (!fips::is_enabled()).then_some(rng))
     }
 
     /// Without a generator the library draws the nonce itself, as FIPS 140 asks.
@@ -59,14 +59,14 @@ impl SharePair {
         rng: Option<&mut dyn RngCore>,
     ) -> Result<[u8; SEALED_SHARES], Fault> {
         let mut out = [0u8; SEALED_SHARES];
-        let (nonce, sealed) = out.split_at_mut(NONCE);
+        let (nonce, sealed) = out.split_at_mut(NONCE_BYTES);
         let (body, tag) = sealed.split_at_mut(64);
         let (first, second) = body.split_at_mut(32);
-        first.copy_from_slice(self.of_self.expose());
-        second.copy_from_slice(self.of_escrow.expose());
+        first.copy_from_slice(self.self_share.expose());
+        second.copy_from_slice(self.escrow_share.expose());
         let sealed = match rng {
             Some(rng) => {
-                let mut drawn = [0u8; NONCE];
+                let mut drawn = [0u8; NONCE_BYTES];
                 rng.fill_bytes(&mut drawn);
                 nonce.copy_from_slice(&drawn);
                 let nonce = Nonce::assume_unique_for_key(drawn);
@@ -98,8 +98,8 @@ impl SharePair {
         sealed: &[u8; SEALED_SHARES],
     ) -> Result<Option<Self>, Fault> {
         let mut buffer = Zeroizing::new(*sealed);
-        let aad = Aad::from(associated(ctx, from, to));
-        let (nonce, sealed) = buffer.split_at_mut(NONCE);
+        let aad = Aad::from(associated_data(ctx, from, to));
+        let (nonce, sealed) = buffer.split_at_mut(NONCE_BYTES);
         let key = aead(key).map_err(|_| Fault::Crypto { what: "AES-256-GCM key" })?;
         let Ok(plain) = key.open_in_place(read_nonce(nonce)?, aad, sealed) else {
             return Ok(None);
@@ -107,7 +107,7 @@ impl SharePair {
         let Some((first, rest)) = plain.split_first_chunk::<32>() else { return Ok(None) };
         let Some((second, [])) = rest.split_first_chunk::<32>() else { return Ok(None) };
         let (of_self, of_escrow) = (SelfShare::copied(first), EscrowShare::copied(second));
-        Ok(Some(Self { of_self, of_escrow }))
+        Ok(Some(Self { self_share: of_self, escrow_share: of_escrow }))
     }
 }
 
@@ -126,8 +126,8 @@ pub(crate) fn deal(
     let of_self = shamir::deal(self_seed.expose(), threshold, &slots, rng).map_err(refused)?;
     let of_escrow = shamir::deal(escrow_seed.expose(), threshold, &slots, rng).map_err(refused)?;
     let pairs = of_self.iter().zip(&of_escrow).map(|(of_self, of_escrow)| SharePair {
-        of_self: SelfShare::copied(of_self),
-        of_escrow: EscrowShare::copied(of_escrow),
+        self_share: SelfShare::copied(of_self),
+        escrow_share: EscrowShare::copied(of_escrow),
     });
     Ok(holders.iter().map(|(holder, _)| *holder).zip(pairs).collect())
 }
@@ -167,7 +167,7 @@ fn read_nonce(bytes: &[u8]) -> Result<Nonce, Fault> {
     Nonce::try_assume_unique_for_key(bytes).map_err(|_| Fault::Crypto { what: "AES-256-GCM nonce" })
 }
 
-fn associated(ctx: &Digest, from: NodeIndex, to: NodeIndex) -> [u8; 36] {
+fn associated_data(ctx: &Digest, from: NodeIndex, to: NodeIndex) -> [u8; 36] {
     let mut out = [0u8; 36];
     let bytes = ctx.0.into_iter().chain(from.to_bytes()).chain(to.to_bytes());
     for (slot, byte) in out.iter_mut().zip(bytes) {
@@ -198,8 +198,8 @@ mod tests {
             SharePair::open(key, ctx, from, to, sealed).unwrap()
         };
         let opened = open(&key, &ctx, from, to, &sealed).unwrap();
-        assert_eq!(opened.of_self.expose(), dealt[2].1.of_self.expose());
-        assert_eq!(opened.of_escrow.expose(), dealt[2].1.of_escrow.expose());
+        assert_eq!(opened.self_share.expose(), dealt[2].1.self_share.expose());
+        assert_eq!(opened.escrow_share.expose(), dealt[2].1.escrow_share.expose());
         assert!(open(&key, &other, from, to, &sealed).is_none());
         assert!(open(&key, &ctx, to, from, &sealed).is_none());
         assert!(open(&ShareKey::copied(&[9; 32]), &ctx, from, to, &sealed).is_none());
@@ -211,8 +211,9 @@ mod tests {
         // After a disk rollback, a node encrypts different shares under the same key. The two ciphertexts must not
         // reveal the difference of the shares.
         let again = dealt[1].1.seal(&key, &ctx, from, to, &mut rng).unwrap();
-        let (first, second) = (dealt[2].1.of_self.expose(), dealt[1].1.of_self.expose());
-        let leaked = (0..32).all(|i| sealed[NONCE + i] ^ again[NONCE + i] == first[i] ^ second[i]);
+        let (first, second) = (dealt[2].1.self_share.expose(), dealt[1].1.self_share.expose());
+        let leaked = (0..32)
+            .all(|i| sealed[NONCE_BYTES + i] ^ again[NONCE_BYTES + i] == first[i] ^ second[i]);
         assert!(!leaked);
         let mut altered = sealed;
         altered[40] ^= 1;
@@ -222,19 +223,19 @@ mod tests {
     #[test]
     fn pairs_sealed_under_the_modules_nonces_open_as_all_others() {
         let pair = SharePair {
-            of_self: SelfShare::copied(&[1; 32]),
-            of_escrow: EscrowShare::copied(&[2; 32]),
+            self_share: SelfShare::copied(&[1; 32]),
+            escrow_share: EscrowShare::copied(&[2; 32]),
         };
         let (key, ctx) = (ShareKey::copied(&[8; 32]), hash("c", &[]));
         let (from, to) = (NodeIndex(0), NodeIndex(2));
-        let aad = || Aad::from(associated(&ctx, from, to));
+        let aad = || Aad::from(associated_data(&ctx, from, to));
         let [mut one, other] = [(); 2].map(|()| pair.seal_with(&key, aad(), None).unwrap());
-        assert_ne!(one[..NONCE], other[..NONCE]);
+        assert_ne!(one[..NONCE_BYTES], other[..NONCE_BYTES]);
         let opened = SharePair::open(&key, &ctx, from, to, &other).unwrap().unwrap();
-        assert_eq!(opened.of_escrow.expose(), &[2; 32]);
+        assert_eq!(opened.escrow_share.expose(), &[2; 32]);
         // Decrypt the shares as nodes of earlier versions do.
         let plain = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.expose()).unwrap());
-        let (nonce, sealed) = one.split_at_mut(NONCE);
+        let (nonce, sealed) = one.split_at_mut(NONCE_BYTES);
         let opened = plain.open_in_place(read_nonce(nonce).unwrap(), aad(), sealed).unwrap();
         assert_eq!(opened.to_vec(), [[1u8; 32], [2; 32]].concat());
     }

@@ -70,7 +70,7 @@ pub enum EvidenceError {
     Inconclusive(&'static str),
 }
 
-const NOTHING: EvidenceError = EvidenceError::Inconclusive("all messages follow the protocol");
+const NO_VIOLATION: EvidenceError = EvidenceError::Inconclusive("all messages follow the protocol");
 
 impl Evidence {
     /// Verifies the evidence, and returns the offending party with a description of the violation.
@@ -80,13 +80,21 @@ impl Evidence {
     pub fn verify(&self, roster: &Roster) -> Result<(Party, String), EvidenceError> {
         let limits = Limits::for_members(roster.size());
         match self {
-            Self::Equivocation { first, second } => equivocation(roster, &limits, first, second),
-            Self::BadShare { ready, relay, shares } => {
-                bad_share(roster, &limits, ready, relay, shares)
+            Self::Equivocation { first, second } => {
+                verify_equivocation(roster, &limits, first, second)
             }
-            Self::BadOwnShare { commit, shares } => bad_own_share(roster, &limits, commit, shares),
-            Self::BadDealing { commit, shares } => bad_dealing(roster, &limits, commit, shares),
-            Self::AlteredRelay { commit, relay } => altered_relay(roster, &limits, commit, relay),
+            Self::BadShare { ready, relay, shares } => {
+                verify_bad_share(roster, &limits, ready, relay, shares)
+            }
+            Self::BadOwnShare { commit, shares } => {
+                verify_bad_own_share(roster, &limits, commit, shares)
+            }
+            Self::BadDealing { commit, shares } => {
+                verify_bad_dealing(roster, &limits, commit, shares)
+            }
+            Self::AlteredRelay { commit, relay } => {
+                verify_altered_relay(roster, &limits, commit, relay)
+            }
         }
     }
 
@@ -118,8 +126,8 @@ impl Evidence {
     pub fn decode(bytes: &[u8], limits: &Limits) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let kind = reader.u8()?;
-        let most = limits.members.saturating_add(1);
-        let frames = reader.list(most, 4, |reader| reader.blob(limits.max_frame))?;
+        let max_frames = limits.members.saturating_add(1);
+        let frames = reader.list(max_frames, 4, |reader| reader.blob(limits.max_frame))?;
         reader.finish()?;
         let mut frames = frames.into_iter();
         let missing = DecodeError::Malformed("evidence lacks a message");
@@ -144,7 +152,7 @@ impl Evidence {
     }
 }
 
-fn equivocation(
+fn verify_equivocation(
     roster: &Roster,
     limits: &Limits,
     first: &[u8],
@@ -204,7 +212,7 @@ fn equivocation(
     Ok((Party::Aggregator, what))
 }
 
-fn bad_share(
+fn verify_bad_share(
     roster: &Roster,
     limits: &Limits,
     ready: &[u8],
@@ -235,10 +243,10 @@ fn bad_share(
             return Ok((Party::Node(holder), what));
         }
     }
-    Err(NOTHING)
+    Err(NO_VIOLATION)
 }
 
-fn bad_own_share(
+fn verify_bad_own_share(
     roster: &Roster,
     limits: &Limits,
     commit: &[u8],
@@ -265,10 +273,10 @@ fn bad_own_share(
             "revealed another share of its own seed than it kept".into(),
         ));
     }
-    Err(NOTHING)
+    Err(NO_VIOLATION)
 }
 
-fn bad_dealing(
+fn verify_bad_dealing(
     roster: &Roster,
     limits: &Limits,
     commit: &[u8],
@@ -279,7 +287,8 @@ fn bad_dealing(
     let (mut slots, mut of_self, mut of_escrow) = (Vec::new(), Vec::new(), Vec::new());
     for frame in shares {
         let (holder, shares) = signed_shares(roster, limits, frame)?;
-        let published = commit.published(dealer, holder).filter(|_| shares.context == *ctx);
+        let published =
+            commit.published_share_hashes(dealer, holder).filter(|_| shares.context == *ctx);
         let (Some([self_hash, escrow_hash]), Some(slot)) = (published, commit.slot(dealer, holder))
         else {
             return Err(EvidenceError::Inconclusive("a holder has no share of this dealer"));
@@ -305,7 +314,7 @@ fn bad_dealing(
     let at = Interpolation::at_zero(&slots).map_err(no_seed)?;
     let open = |shares: &[[u8; 32]]| {
         let shares: Vec<&[u8; 32]> = shares.iter().collect();
-        at.secret(&shares).map_err(no_seed)
+        at.reconstruct(&shares).map_err(no_seed)
     };
     let blame = |what: &str| Ok((Party::Node(dealer), what.to_owned()));
     if of_self.len() == slots.len() {
@@ -328,10 +337,10 @@ fn bad_dealing(
             }
         }
     }
-    Err(NOTHING)
+    Err(NO_VIOLATION)
 }
 
-fn altered_relay(
+fn verify_altered_relay(
     roster: &Roster,
     limits: &Limits,
     commit: &[u8],
@@ -351,7 +360,7 @@ fn altered_relay(
         let what = format!("altered the shares of node {dealer} for node {}", parcel.to);
         return Ok((Party::Aggregator, what));
     }
-    Err(NOTHING)
+    Err(NO_VIOLATION)
 }
 
 /// Decodes a `RoundCommit` and identifies its signer.
@@ -363,7 +372,7 @@ fn signed_commit(
     let NodeMessage::RoundCommit(commit) = NodeMessage::decode(frame, limits)? else {
         return Err(EvidenceError::Inconclusive("the first message is not a commit"));
     };
-    let signer = signer_of(roster, &commit)?;
+    let signer = find_signer(roster, &commit)?;
     Ok((signer, commit))
 }
 
@@ -376,11 +385,11 @@ fn signed_shares(
     let NodeMessage::UnmaskShares(shares) = NodeMessage::decode(frame, limits)? else {
         return Err(EvidenceError::Inconclusive("a message holds no shares"));
     };
-    let signer = signer_of(roster, &shares)?;
+    let signer = find_signer(roster, &shares)?;
     Ok((signer, shares))
 }
 
-fn signer_of<M: SignedMessage>(roster: &Roster, message: &M) -> Result<NodeIndex, EvidenceError> {
+fn find_signer<M: SignedMessage>(roster: &Roster, message: &M) -> Result<NodeIndex, EvidenceError> {
     let statement = message.statement();
     let signed = |key: &crate::VerifyingKey| key.verify(&statement.0, message.signature()).is_ok();
     roster

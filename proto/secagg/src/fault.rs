@@ -91,7 +91,7 @@ impl Fault {
         Self::PeerMisbehaved { who: Party::Node(node), what: what.into() }
     }
 
-    pub(crate) fn differs(what: impl Into<String>) -> Self {
+    pub(crate) fn incompatible(what: impl Into<String>) -> Self {
         Self::Incompatible { who: Party::Aggregator, what: what.into() }
     }
 

@@ -4,7 +4,7 @@
 use rand_core::{RngCore, impls};
 
 /// Whether the library is a FIPS 140 module that has passed its self-tests.
-pub(crate) fn is_on() -> bool {
+pub(crate) fn is_enabled() -> bool {
     aws_lc_rs::try_fips_mode().is_ok()
 }
 

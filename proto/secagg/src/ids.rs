@@ -61,12 +61,12 @@ impl NodeSet {
     /// All nodes of a roster of `roster` nodes.
     #[must_use]
     pub fn full(roster: u16) -> Self {
-        Self::of(roster, (0..roster).map(NodeIndex))
+        Self::from_nodes(roster, (0..roster).map(NodeIndex))
     }
 
     /// Creates a set of the given nodes, ignoring indices outside the roster.
     #[must_use]
-    pub fn of(roster: u16, nodes: impl IntoIterator<Item = NodeIndex>) -> Self {
+    pub fn from_nodes(roster: u16, nodes: impl IntoIterator<Item = NodeIndex>) -> Self {
         let mut set = Self::new(roster);
         for node in nodes {
             set.insert(node);
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn subsets_are_over_one_roster() {
         assert!(!NodeSet::full(3).is_subset(&NodeSet::full(4)));
-        assert!(NodeSet::of(4, [NodeIndex(1)]).is_subset(&NodeSet::full(4)));
-        assert!(!NodeSet::full(4).is_subset(&NodeSet::of(4, [NodeIndex(1)])));
+        assert!(NodeSet::from_nodes(4, [NodeIndex(1)]).is_subset(&NodeSet::full(4)));
+        assert!(!NodeSet::full(4).is_subset(&NodeSet::from_nodes(4, [NodeIndex(1)])));
     }
 }

@@ -153,20 +153,20 @@ impl AckKey {
 }
 
 /// Compares two tags in constant time.
-pub(crate) fn same(a: &[u8], b: &[u8]) -> bool {
+pub(crate) fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(a, b).is_ok()
 }
 
-struct ThirtyTwo;
+struct KeyLength32;
 
-impl KeyType for ThirtyTwo {
+impl KeyType for KeyLength32 {
     fn len(&self) -> usize {
         32
     }
 }
 
 fn fill(prk: &Prk, info: &[u8], out: &mut [u8; 32]) -> Result<(), Fault> {
-    prk.expand(&[info], ThirtyTwo)
+    prk.expand(&[info], KeyLength32)
         .and_then(|okm| okm.fill(out))
         .map_err(|_| Fault::Crypto { what: "HKDF-Expand" })
 }

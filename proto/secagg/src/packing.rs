@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 use crate::lanes::LaneBits;
 
 /// Lanes that are packed together: 32 lanes of `b` bits are `b` words.
-const GROUP: usize = 32;
+const GROUP_LANES: usize = 32;
 
 /// A machine word that holds one lane.
 pub(crate) trait Word: Copy {
@@ -50,13 +50,13 @@ macro_rules! for_width {
 
 /// The packed bytes of `words`, little-endian, unused bits zero.
 pub(crate) fn pack<W: Word>(bits: LaneBits, words: &[W]) -> Vec<u8> {
-    pack_behind(&[], bits, words)
+    pack_with_prefix(&[], bits, words)
 }
 
 /// Like [`pack`], with `head` as a prefix.
-pub(crate) fn pack_behind<W: Word>(head: &[u8], bits: LaneBits, words: &[W]) -> Vec<u8> {
+pub(crate) fn pack_with_prefix<W: Word>(head: &[u8], bits: LaneBits, words: &[W]) -> Vec<u8> {
     // Whole groups; the caller's vector ends inside the last one.
-    let groups = words.len().div_ceil(GROUP);
+    let groups = words.len().div_ceil(GROUP_LANES);
     let mut out = vec![0u8; head.len() + groups * usize::from(bits.bits()) * 4];
     let (front, packed) = out.split_at_mut(head.len());
     front.copy_from_slice(head);
@@ -115,7 +115,7 @@ fn add_block(highest: &[u64], block: &[u8], sum: &mut [u8]) {
 }
 
 fn pack_width<const BITS: usize, W: Word>(words: &[W], out: &mut [u8]) {
-    let (groups, rest) = words.as_chunks::<GROUP>();
+    let (groups, rest) = words.as_chunks::<GROUP_LANES>();
     let mut targets = out.chunks_exact_mut(BITS * 4);
     for (group, target) in groups.iter().zip(targets.by_ref()) {
         pack_group::<BITS, W>(group, target);
@@ -123,7 +123,7 @@ fn pack_width<const BITS: usize, W: Word>(words: &[W], out: &mut [u8]) {
     if !rest.is_empty()
         && let Some(target) = targets.next()
     {
-        let mut last = Zeroizing::new([0u32; GROUP]);
+        let mut last = Zeroizing::new([0u32; GROUP_LANES]);
         for (slot, word) in last.iter_mut().zip(rest) {
             *slot = word.to_u32();
         }
@@ -134,7 +134,7 @@ fn pack_width<const BITS: usize, W: Word>(words: &[W], out: &mut [u8]) {
 /// Packs 32 lanes into `BITS` words. The loop is unrolled, so that indices and shifts are compile-time constants and
 /// values stay in registers.
 #[inline]
-fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP], out: &mut [u8]) {
+fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP_LANES], out: &mut [u8]) {
     let words = out.as_chunks_mut::<4>().0;
     let Some((words, _)) = words.split_first_chunk_mut::<BITS>() else { return };
     let mut held = 0u64;
@@ -159,9 +159,9 @@ fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP], out: &mut [u8]) {
 
 #[inline(always)]
 fn add_width<const BITS: usize, W: Word>(bytes: &[u8], words: &mut [W]) {
-    let whole = words.len() / GROUP;
+    let whole = words.len() / GROUP_LANES;
     let (bytes, last) = bytes.split_at(bytes.len().min(whole * BITS * 4));
-    let (targets, left) = words.as_chunks_mut::<GROUP>();
+    let (targets, left) = words.as_chunks_mut::<GROUP_LANES>();
     for (words, bytes) in targets.iter_mut().zip(bytes.chunks_exact(BITS * 4)) {
         for (word, value) in words.iter_mut().zip(unpack_group::<BITS>(bytes)) {
             *word = word.plus(value);
@@ -177,8 +177,8 @@ fn add_width<const BITS: usize, W: Word>(bytes: &[u8], words: &mut [W]) {
 
 /// Unpacks up to `BITS` words into 32 lanes. Missing bytes count as zero.
 #[inline(always)]
-fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP] {
-    let mut packed = [0u32; GROUP + 1];
+fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP_LANES] {
+    let mut packed = [0u32; GROUP_LANES + 1];
     let (whole, rest) = bytes.as_chunks::<4>();
     for (word, bytes) in packed.iter_mut().zip(whole) {
         *word = u32::from_le_bytes(*bytes);
@@ -188,7 +188,7 @@ fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP] {
         last.iter_mut().zip(rest).for_each(|(slot, byte)| *slot = *byte);
         *word = u32::from_le_bytes(last);
     }
-    let mut lanes = [0u32; GROUP];
+    let mut lanes = [0u32; GROUP_LANES];
     for (position, lane) in lanes.iter_mut().enumerate() {
         let (at, shift) = (position * BITS / 32, position * BITS % 32);
         #[expect(clippy::indexing_slicing, reason = "at most 31 * 32 / 32 + 1 = 32")]

@@ -88,9 +88,10 @@ impl Interpolation {
         check_slots(slots)?;
         let weight = |&slot: &u8| {
             let others = slots.iter().filter(|other| **other != slot);
-            let (top, bottom) =
-                others.fold((1, 1), |(top, bottom), &x| (times(top, x), times(bottom, x ^ slot)));
-            times(top, inverse(bottom))
+            let (top, bottom) = others.fold((1, 1), |(top, bottom), &x| {
+                (gf_multiply(top, x), gf_multiply(bottom, x ^ slot))
+            });
+            gf_multiply(top, inverse(bottom))
         };
         Ok(Self { weights: slots.iter().map(weight).collect() })
     }
@@ -99,7 +100,7 @@ impl Interpolation {
     ///
     /// # Errors
     /// [`ShamirError::ShareCount`] if their number is not that of the slots.
-    pub fn secret(&self, shares: &[&[u8; 32]]) -> Result<Zeroizing<[u8; 32]>, ShamirError> {
+    pub fn reconstruct(&self, shares: &[&[u8; 32]]) -> Result<Zeroizing<[u8; 32]>, ShamirError> {
         if shares.len() != self.weights.len() {
             return Err(ShamirError::ShareCount {
                 expected: self.weights.len(),
@@ -183,7 +184,7 @@ fn check_slots(slots: &[u8]) -> Result<(), ShamirError> {
 }
 
 /// Product of two public scalars.
-fn times(a: u8, b: u8) -> u8 {
+fn gf_multiply(a: u8, b: u8) -> u8 {
     let (mut product, mut power) = (0u8, a);
     for bit in 0..8 {
         product ^= power * (b >> bit & 1);
@@ -196,8 +197,8 @@ fn times(a: u8, b: u8) -> u8 {
 fn inverse(a: u8) -> u8 {
     let (mut result, mut power) = (1u8, a);
     for _ in 0..7 {
-        power = times(power, power);
-        result = times(result, power);
+        power = gf_multiply(power, power);
+        result = gf_multiply(result, power);
     }
     result
 }
@@ -209,7 +210,7 @@ mod tests {
     use rand_chacha::rand_core::SeedableRng as _;
     use rand_core::RngCore;
 
-    use super::{Interpolation, Packed, ShamirError, deal, inverse, times};
+    use super::{Interpolation, Packed, ShamirError, deal, gf_multiply, inverse};
 
     /// Schoolbook multiplication modulo x^8+x^4+x^3+x+1, written another way.
     fn naive_times(a: u8, b: u8) -> u8 {
@@ -246,16 +247,16 @@ mod tests {
     fn field_matches_schoolbook() {
         for a in 0..=255u8 {
             for b in 0..=255u8 {
-                assert_eq!(times(a, b), naive_times(a, b));
+                assert_eq!(gf_multiply(a, b), naive_times(a, b));
             }
             if a != 0 {
-                assert_eq!(times(a, inverse(a)), 1);
+                assert_eq!(gf_multiply(a, inverse(a)), 1);
             }
             let mut packed = Packed::load(&[a; 32]);
             packed.multiply(0x53);
             assert_eq!(*packed.store(), [naive_times(a, 0x53); 32]);
         }
-        assert_eq!(times(0x53, 0xca), 1, "FIPS 197, section 4.2");
+        assert_eq!(gf_multiply(0x53, 0xca), 1, "FIPS 197, section 4.2");
     }
 
     #[test]
@@ -339,7 +340,7 @@ mod tests {
         assert!(deal(&[0; 32], 2, &[7, 7], &mut rng).is_err());
         assert!(Interpolation::at_zero(&[3, 3]).is_err());
         assert!(Interpolation::at_zero(&[]).is_err());
-        assert!(Interpolation::at_zero(&[1, 2]).unwrap().secret(&[&[0; 32]]).is_err());
+        assert!(Interpolation::at_zero(&[1, 2]).unwrap().reconstruct(&[&[0; 32]]).is_err());
     }
 
     proptest! {
@@ -355,7 +356,7 @@ mod tests {
             order.truncate(threshold);
             slots = order.iter().map(|i| slots[*i]).collect();
             let chosen: Vec<&[u8; 32]> = order.iter().map(|i| &*shares[*i]).collect();
-            let opened = Interpolation::at_zero(&slots).unwrap().secret(&chosen).unwrap();
+            let opened = Interpolation::at_zero(&slots).unwrap().reconstruct(&chosen).unwrap();
             prop_assert_eq!(*opened, secret);
         }
     }

@@ -28,7 +28,7 @@ pub fn vector_root(kind: VectorKind, ctx: &Digest, bits: LaneBits, lanes: &Lanes
     let chunks = 0..chunk_count(lanes.len());
     let hash = |index| chunk_hash(kind, ctx, index, &lanes.pack_chunk(bits, index));
     let hashes: Vec<Digest> = chunks.map(hash).collect();
-    root_of(kind, ctx, Shape { length: lanes.len(), bits }, &hashes)
+    root_from_chunk_hashes(kind, ctx, Shape { length: lanes.len(), bits }, &hashes)
 }
 
 /// Checks the chunks of one vector, in order, and holds nothing but their hashes.
@@ -50,7 +50,7 @@ impl ChunkStream {
     }
 
     /// Returns whether `bytes` equals the chunk that was accepted at `position`.
-    pub(crate) fn took(&self, position: usize, bytes: &[u8]) -> bool {
+    pub(crate) fn matches_accepted(&self, position: usize, bytes: &[u8]) -> bool {
         self.hashes.get(position) == Some(&chunk_hash(self.kind, &self.ctx, position, bytes))
     }
 
@@ -95,7 +95,7 @@ impl ChunkStream {
         if self.hashes.len() != due {
             return Err(format!("ended its vector after {} of {due} chunks", self.hashes.len()));
         }
-        Ok(root_of(self.kind, &self.ctx, self.shape, &self.hashes))
+        Ok(root_from_chunk_hashes(self.kind, &self.ctx, self.shape, &self.hashes))
     }
 }
 
@@ -110,7 +110,12 @@ pub(crate) fn chunk_hash(kind: VectorKind, ctx: &Digest, index: usize, data: &[u
 }
 
 /// Root over the hashes of all chunks.
-pub(crate) fn root_of(kind: VectorKind, ctx: &Digest, shape: Shape, hashes: &[Digest]) -> Digest {
+pub(crate) fn root_from_chunk_hashes(
+    kind: VectorKind,
+    ctx: &Digest,
+    shape: Shape,
+    hashes: &[Digest],
+) -> Digest {
     let (tag, length) = ([tag(kind), shape.bits.bits()], (shape.length as u64).to_le_bytes());
     let mut parts: Vec<&[u8]> = vec![&tag, &ctx.0, &length];
     parts.extend(hashes.iter().map(|hash| hash.0.as_slice()));
@@ -149,11 +154,14 @@ mod tests {
                 let mut stream = ChunkStream::new(VectorKind::Sum, ctx, shape);
                 for index in 0..chunk_count(length) {
                     let chunk = x.pack_chunk(bits, index);
-                    assert!(!stream.took(index, &chunk));
+                    assert!(!stream.matches_accepted(index, &chunk));
                     for is_new in [true, false] {
                         assert_eq!(stream.accept(index as u32, &chunk), Ok(is_new));
                     }
-                    assert!(stream.took(index, &chunk) && !stream.took(index, &chunk[1..]));
+                    assert!(
+                        stream.matches_accepted(index, &chunk)
+                            && !stream.matches_accepted(index, &chunk[1..])
+                    );
                 }
                 let root = stream.root().unwrap();
                 assert_eq!(root, vector_root(VectorKind::Sum, &ctx, bits, &x));

@@ -22,7 +22,7 @@ use tributary_secagg::mask::{self, MaskKey, Sign};
 use tributary_secagg::shamir::{Interpolation, deal};
 
 /// |t| below which a cell passes; 4.5 is the usual bound for "leaks" on a quiet machine.
-const LENIENT: f64 = 15.0;
+const T_THRESHOLD: f64 = 15.0;
 
 /// Number of repetitions; the best result is used.
 const REPEATS: usize = 6;
@@ -83,7 +83,7 @@ fn best<I>(samples: usize, input: &dyn Fn(bool, &mut ChaCha20Rng) -> I, work: &d
     let mut best = f64::INFINITY;
     for seed in 0..REPEATS as u64 {
         best = best.min(t(samples, seed, input, work));
-        if best < LENIENT / 3.0 {
+        if best < T_THRESHOLD / 3.0 {
             break;
         }
     }
@@ -91,7 +91,7 @@ fn best<I>(samples: usize, input: &dyn Fn(bool, &mut ChaCha20Rng) -> I, work: &d
 }
 
 /// Asserts that `work` has no detectable timing leak.
-fn tight<I>(
+fn assert_no_leak<I>(
     name: &str,
     samples: usize,
     input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
@@ -100,11 +100,11 @@ fn tight<I>(
     let _quiet = QUIET.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let found = best(samples, input, work);
     println!("{name}: |t| = {found:.1}");
-    assert!(found < LENIENT, "{name}: |t| = {found:.1} in the best of {REPEATS} repeats");
+    assert!(found < T_THRESHOLD, "{name}: |t| = {found:.1} in the best of {REPEATS} repeats");
 }
 
 /// Positive control: asserts that a leak is detected in the worst of a few repetitions.
-fn leaks<I>(
+fn assert_leaks<I>(
     name: &str,
     samples: usize,
     input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
@@ -113,7 +113,7 @@ fn leaks<I>(
     let _quiet = QUIET.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let found = best(samples, input, work);
     println!("{name}: |t| = {found:.1} (leaks by design)");
-    assert!(found > LENIENT, "{name} leaks and |t| = {found:.1}: this test would find nothing");
+    assert!(found > T_THRESHOLD, "{name} leaks and |t| = {found:.1}: this test would find nothing");
 }
 
 /// Zero or random bytes.
@@ -131,7 +131,7 @@ const SLOTS: [u8; 7] = [1, 2, 3, 4, 5, 6, 7];
 
 #[test]
 fn dealing_takes_the_same_time_for_every_secret() {
-    tight("deal", 8_000, &secret, &|secret| {
+    assert_no_leak("deal", 8_000, &secret, &|secret| {
         let mut rng = ChaCha20Rng::seed_from_u64(1);
         let _ = black_box(deal(secret, 4, &SLOTS, &mut rng));
     });
@@ -143,9 +143,9 @@ fn opening_takes_the_same_time_for_all_shares() {
     let shares = |class: bool, rng: &mut ChaCha20Rng| -> Vec<[u8; 32]> {
         SLOTS.iter().map(|_| secret(class, rng)).collect()
     };
-    tight("open", 20_000, &shares, &|shares| {
+    assert_no_leak("open", 20_000, &shares, &|shares| {
         let shares: Vec<&[u8; 32]> = shares.iter().collect();
-        let _ = black_box(at.secret(&shares));
+        let _ = black_box(at.reconstruct(&shares));
     });
 }
 
@@ -162,7 +162,7 @@ fn tags(class: bool, rng: &mut ChaCha20Rng) -> ([u8; 4096], [u8; 4096]) {
 /// (`keys::constant_time_eq`), on longer inputs than the protocol's so that it would show.
 #[test]
 fn comparing_takes_the_same_time_wherever_tags_differ() {
-    tight("same", 10_000, &tags, &|(one, other)| {
+    assert_no_leak("same", 10_000, &tags, &|(one, other)| {
         let _ = black_box(aws_lc_rs::constant_time::verify_slices_are_equal(one, other));
     });
 }
@@ -173,7 +173,7 @@ fn masking_takes_the_same_time_for_every_vector() {
     let vector = |class: bool, rng: &mut ChaCha20Rng| -> Vec<u32> {
         (0..512).map(|_| rng.next_u32() * u32::from(class)).collect()
     };
-    tight("mask", 8_000, &vector, &|vector| {
+    assert_no_leak("mask", 8_000, &vector, &|vector| {
         let mut lanes = vector.clone();
         mask::apply(&key, Sign::Plus, &mut lanes);
         black_box(lanes);
@@ -182,7 +182,7 @@ fn masking_takes_the_same_time_for_every_vector() {
 
 #[test]
 fn an_early_exit_is_found() {
-    leaks("early exit", 10_000, &tags, &|(one, other)| {
+    assert_leaks("early exit", 10_000, &tags, &|(one, other)| {
         let mut same = true;
         for (a, b) in one.iter().zip(other) {
             if black_box(a) != black_box(b) {
@@ -214,7 +214,7 @@ fn multiplication_by_tables_is_found() {
         exponents[usize::from(logarithms[usize::from(a)] + logarithms[usize::from(b)])]
     };
     assert_eq!(by_table(0x53, 0xca), 1, "FIPS 197, section 4.2");
-    leaks("tables", 20_000, &secret, &|secret| {
+    assert_leaks("tables", 20_000, &secret, &|secret| {
         for slot in SLOTS {
             for byte in secret {
                 black_box(by_table(black_box(*byte), slot));

@@ -28,7 +28,7 @@ const POINTS: [Kind; 7] = [
 /// Nodes that get past a point.
 fn past(n: u16, dies_before: &BTreeMap<NodeIndex, Kind>, point: Kind) -> NodeSet {
     let gone = |node: &NodeIndex| dies_before.get(node).is_some_and(|kind| *kind <= point);
-    NodeSet::of(n, (0..n).map(NodeIndex).filter(|node| !gone(node)))
+    NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(|node| !gone(node)))
 }
 
 /// Computes a round's expected outcome without cryptography.
@@ -182,7 +182,7 @@ fn the_sparse_graph_with_dropouts_at_every_point() {
 #[test]
 fn a_cohort_smaller_than_the_roster() {
     let mut cluster = Cluster::new(8, 0.0, 0.3, 5);
-    let cohort = NodeSet::of(8, [0, 2, 3, 5, 6, 7].map(NodeIndex));
+    let cohort = NodeSet::from_nodes(8, [0, 2, 3, 5, 6, 7].map(NodeIndex));
     let vectors = cluster.vectors(9);
     let view = cluster.view(0, 0, 9);
     let outcome = run_cohort(&mut cluster, &view, cohort.clone(), &vectors, Script::default());
@@ -197,7 +197,7 @@ fn rounds_and_attempts_follow_each_other() {
     for (round, attempt, cohort) in [
         (0, 0, full.clone()),
         (0, 2, full.clone()),
-        (1, 0, NodeSet::of(4, [0, 1, 2].map(NodeIndex))),
+        (1, 0, NodeSet::from_nodes(4, [0, 1, 2].map(NodeIndex))),
         (2, 3, full.clone()),
         (9, 0, full),
     ] {

@@ -58,11 +58,11 @@ fn equivocation(first: Vec<u8>, second: Vec<u8>) -> Evidence {
 #[test]
 fn two_different_messages_of_one_node() {
     let (cluster, tap) = honest();
-    let NodeMessage::Ready(mut other) = tap.said_by(2, Kind::Ready) else { panic!() };
+    let NodeMessage::Ready(mut other) = tap.sent_by(2, Kind::Ready) else { panic!() };
     other.relay = Digest::ZERO;
     let forged = NodeMessage::from(other.clone()).encode();
     let signed = NodeMessage::from(other.signed_by(&cluster.identities[2])).encode();
-    let first = tap.of_node(2, Kind::Ready);
+    let first = tap.frame_from_node(2, Kind::Ready);
     let words = "signed two different Ready messages in one context";
     proves(
         &cluster,
@@ -111,7 +111,7 @@ fn two_different_relays() {
 #[test]
 fn an_altered_relay_names_the_aggregator() {
     let (cluster, tap) = honest();
-    let commit = tap.of_node(3, Kind::RoundCommit);
+    let commit = tap.frame_from_node(3, Kind::RoundCommit);
     let ServerMessage::ShareRelay(honest) = tap.sent_to(0, Kind::ShareRelay) else { panic!() };
     type Change = fn(&mut tributary_secagg::messages::ShareParcel);
     let changes: [Change; 5] = [
@@ -130,7 +130,8 @@ fn an_altered_relay_names_the_aggregator() {
         let words = "altered the shares of node 3 for node 0";
         proves(&cluster, &evidence, Party::Aggregator, words);
         // The relay proves nothing about another dealer, and nothing at all without a signature.
-        let other = Evidence::AlteredRelay { commit: tap.of_node(4, Kind::RoundCommit), relay };
+        let other =
+            Evidence::AlteredRelay { commit: tap.frame_from_node(4, Kind::RoundCommit), relay };
         proves_nothing(&cluster, &other, "all messages follow the protocol");
         let unsigned = Evidence::AlteredRelay { commit: commit.clone(), relay: forged };
         proves_nothing(&cluster, &unsigned, "the aggregator did not sign this relay");
@@ -141,8 +142,8 @@ fn an_altered_relay_names_the_aggregator() {
 #[test]
 fn another_share_than_the_accepted_one() {
     let (cluster, tap) = honest();
-    let NodeMessage::UnmaskShares(honest) = tap.said_by(0, Kind::UnmaskShares) else { panic!() };
-    let (ready, relay) = (tap.of_node(0, Kind::Ready), tap.to_node(0, Kind::ShareRelay));
+    let NodeMessage::UnmaskShares(honest) = tap.sent_by(0, Kind::UnmaskShares) else { panic!() };
+    let (ready, relay) = (tap.frame_from_node(0, Kind::Ready), tap.to_node(0, Kind::ShareRelay));
     let claim = |shares: tributary_secagg::messages::UnmaskShares| Evidence::BadShare {
         ready: ready.clone(),
         relay: relay.clone(),
@@ -165,7 +166,7 @@ fn another_share_than_the_accepted_one() {
     let shares = shares.signed_by(&cluster.identities[0]);
     proves_nothing(&cluster, &claim(shares), "all messages follow the protocol");
     // Shares from another node, and from another attempt.
-    let others = tap.said_by(1, Kind::UnmaskShares);
+    let others = tap.sent_by(1, Kind::UnmaskShares);
     let NodeMessage::UnmaskShares(others) = others else { panic!() };
     proves_nothing(&cluster, &claim(others), "the holder did not accept this relay");
     let elsewhere = tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
@@ -177,8 +178,8 @@ fn another_share_than_the_accepted_one() {
 #[test]
 fn another_share_than_the_kept_one() {
     let (cluster, tap) = honest();
-    let NodeMessage::UnmaskShares(honest) = tap.said_by(2, Kind::UnmaskShares) else { panic!() };
-    let commit = tap.of_node(2, Kind::RoundCommit);
+    let NodeMessage::UnmaskShares(honest) = tap.sent_by(2, Kind::UnmaskShares) else { panic!() };
+    let commit = tap.frame_from_node(2, Kind::RoundCommit);
     let claim = |shares: tributary_secagg::messages::UnmaskShares| Evidence::BadOwnShare {
         commit: commit.clone(),
         shares: NodeMessage::from(shares).encode(),
@@ -193,17 +194,17 @@ fn another_share_than_the_kept_one() {
     shares.self_shares[1].1.0[7] ^= 1;
     let shares = shares.signed_by(&cluster.identities[2]);
     proves_nothing(&cluster, &claim(shares), "all messages follow the protocol");
-    let NodeMessage::UnmaskShares(others) = tap.said_by(1, Kind::UnmaskShares) else { panic!() };
+    let NodeMessage::UnmaskShares(others) = tap.sent_by(1, Kind::UnmaskShares) else { panic!() };
     let words = "the messages are not of one node in one context";
     proves_nothing(&cluster, &claim(others), words);
     let elsewhere = tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
     proves_nothing(&cluster, &claim(elsewhere.signed_by(&cluster.identities[2])), words);
     // A node that kept no share of its own cannot have revealed a wrong one.
-    let NodeMessage::RoundCommit(mut none) = tap.said_by(2, Kind::RoundCommit) else { panic!() };
+    let NodeMessage::RoundCommit(mut none) = tap.sent_by(2, Kind::RoundCommit) else { panic!() };
     none.own_share_hashes = None;
     let none = Evidence::BadOwnShare {
         commit: NodeMessage::from(none.signed_by(&cluster.identities[2])).encode(),
-        shares: tap.of_node(2, Kind::UnmaskShares),
+        shares: tap.frame_from_node(2, Kind::UnmaskShares),
     };
     proves_nothing(&cluster, &none, "the node kept no share of its own");
 }
@@ -214,14 +215,14 @@ fn another_share_than_the_kept_one() {
 #[test]
 fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
     let (cluster, tap) = honest();
-    let NodeMessage::RoundCommit(mut second) = tap.said_by(3, Kind::RoundCommit) else { panic!() };
+    let NodeMessage::RoundCommit(mut second) = tap.sent_by(3, Kind::RoundCommit) else { panic!() };
     second.entries[0].parcel.self_share_hash = hash("another share", &[]);
     let second = second.signed_by(&cluster.identities[3]);
     let ServerMessage::ShareRelay(mut relay) = tap.sent_to(0, Kind::ShareRelay) else { panic!() };
     relay.parcels[2] = second.entries[0].parcel.clone();
     let relay = relay.signed_by(&cluster.aggregator);
-    let ready = tap.of_node(0, Kind::Ready);
-    let shares = tap.of_node(0, Kind::UnmaskShares);
+    let ready = tap.frame_from_node(0, Kind::Ready);
+    let shares = tap.frame_from_node(0, Kind::UnmaskShares);
     let claim = |ready: &[u8]| Evidence::BadShare {
         ready: ready.to_vec(),
         relay: ServerMessage::from(relay.clone()).encode(),
@@ -230,7 +231,7 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
     let words = "the holder did not accept this relay";
     proves_nothing(&cluster, &claim(&ready), words);
     // A `Ready` forged in the holder's name does not convict it either.
-    let NodeMessage::Ready(mut forged) = tap.said_by(0, Kind::Ready) else { panic!() };
+    let NodeMessage::Ready(mut forged) = tap.sent_by(0, Kind::Ready) else { panic!() };
     forged.relay = relay.statement();
     proves_nothing(&cluster, &claim(&NodeMessage::from(forged.clone()).encode()), words);
     for by in [&cluster.identities[3], &cluster.aggregator] {
@@ -242,7 +243,7 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
     let accepted = claim(&NodeMessage::from(accepted).encode());
     proves(&cluster, &accepted, Party::Node(VICTIM), "another share of node 3");
     // A relay of another attempt that the ready names, with shares of this one.
-    let NodeMessage::Ready(mut elsewhere) = tap.said_by(0, Kind::Ready) else { panic!() };
+    let NodeMessage::Ready(mut elsewhere) = tap.sent_by(0, Kind::Ready) else { panic!() };
     (elsewhere.relay, elsewhere.context) = (relay.statement(), Digest::ZERO);
     let elsewhere = NodeMessage::from(elsewhere.signed_by(&cluster.identities[0])).encode();
     proves_nothing(&cluster, &claim(&elsewhere), words);
@@ -253,14 +254,14 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
 #[test]
 fn a_second_commit_frames_nobody_who_kept_what_it_was_shown() {
     let (cluster, tap) = honest();
-    let NodeMessage::RoundCommit(mut second) = tap.said_by(3, Kind::RoundCommit) else { panic!() };
+    let NodeMessage::RoundCommit(mut second) = tap.sent_by(3, Kind::RoundCommit) else { panic!() };
     second.entries[0].parcel.self_share_hash = hash("another share", &[]);
     let second = NodeMessage::from(second.signed_by(&cluster.identities[3])).encode();
     let relay = tap.to_node(0, Kind::ShareRelay);
     let framed = Evidence::AlteredRelay { commit: second.clone(), relay };
     proves(&cluster, &framed, Party::Aggregator, "altered the shares of node 3 for node 0");
     // The aggregator answers with the commit it was sent: the dealer signed two.
-    let first = tap.of_node(3, Kind::RoundCommit);
+    let first = tap.frame_from_node(3, Kind::RoundCommit);
     let answer = equivocation(first, second);
     proves(&cluster, &answer, Party::Node(NodeIndex(3)), "two different RoundCommit");
 }
@@ -272,12 +273,12 @@ fn honest_messages_prove_nothing() {
     let (cluster, tap) = honest();
     let nothing = "all messages follow the protocol";
     for dealer in 0..6 {
-        let commit = tap.of_node(dealer, Kind::RoundCommit);
+        let commit = tap.frame_from_node(dealer, Kind::RoundCommit);
         for other in 0..5 {
             if other == dealer {
-                let shares = tap.of_node(other, Kind::UnmaskShares);
+                let shares = tap.frame_from_node(other, Kind::UnmaskShares);
                 let (ready, relay) =
-                    (tap.of_node(other, Kind::Ready), tap.to_node(other, Kind::ShareRelay));
+                    (tap.frame_from_node(other, Kind::Ready), tap.to_node(other, Kind::ShareRelay));
                 let evidence = Evidence::BadShare { ready, relay, shares: shares.clone() };
                 proves_nothing(&cluster, &evidence, nothing);
                 let evidence = Evidence::BadOwnShare { commit: commit.clone(), shares };
@@ -289,7 +290,8 @@ fn honest_messages_prove_nothing() {
             }
         }
         for many in [4, 5] {
-            let shares = (0..many).map(|node| tap.of_node(node, Kind::UnmaskShares)).collect();
+            let shares =
+                (0..many).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect();
             let evidence = Evidence::BadDealing { commit: commit.clone(), shares };
             proves_nothing(&cluster, &evidence, nothing);
         }
@@ -350,14 +352,15 @@ fn two_aborts_for_different_nodes() {
 fn the_same_message_twice() {
     let (cluster, tap) = honest();
     let words = "the two messages are the same";
-    let ready = tap.of_node(2, Kind::Ready);
+    let ready = tap.frame_from_node(2, Kind::Ready);
     proves_nothing(&cluster, &equivocation(ready.clone(), ready), words);
     let grant = tap.to_node(2, Kind::UploadGrant);
     proves_nothing(&cluster, &equivocation(grant.clone(), grant), words);
     // The signature does not cover the tags, so different tags give the same statement.
-    let NodeMessage::SurvivorAck(mut ack) = tap.said_by(2, Kind::SurvivorAck) else { panic!() };
+    let NodeMessage::SurvivorAck(mut ack) = tap.sent_by(2, Kind::SurvivorAck) else { panic!() };
     ack.tags[0].1[0] ^= 1;
-    let evidence = equivocation(tap.of_node(2, Kind::SurvivorAck), NodeMessage::from(ack).encode());
+    let evidence =
+        equivocation(tap.frame_from_node(2, Kind::SurvivorAck), NodeMessage::from(ack).encode());
     proves_nothing(&cluster, &evidence, "the signed statements are identical");
 }
 
@@ -366,7 +369,7 @@ fn messages_of_different_nodes_kinds_or_contexts() {
     let (mut cluster, tap) = honest();
     let next = Tap::default();
     rerun(&mut cluster, &next, 1);
-    let of = |tap: &Tap, node, kind| tap.of_node(node, kind);
+    let of = |tap: &Tap, node, kind| tap.frame_from_node(node, kind);
     let two_nodes = equivocation(of(&tap, 1, Kind::Ready), of(&tap, 2, Kind::Ready));
     proves_nothing(&cluster, &two_nodes, "no one member signed both");
     let different = "differ in kind or context";
@@ -406,10 +409,10 @@ fn relays_for_two_different_nodes() {
 fn messages_that_nobody_signs() {
     let (cluster, tap) = honest();
     let words = "messages of this kind are not signed";
-    let NodeMessage::MaskedChunk(mut chunk) = tap.said_by(1, Kind::MaskedChunk) else { panic!() };
+    let NodeMessage::MaskedChunk(mut chunk) = tap.sent_by(1, Kind::MaskedChunk) else { panic!() };
     chunk.data[0] ^= 1;
     let evidence =
-        equivocation(tap.of_node(1, Kind::MaskedChunk), NodeMessage::from(chunk).encode());
+        equivocation(tap.frame_from_node(1, Kind::MaskedChunk), NodeMessage::from(chunk).encode());
     proves_nothing(&cluster, &evidence, words);
     let context = tap.sent_to(1, Kind::UploadTurn).context();
     let turn = |first_chunk| ServerMessage::from(UploadTurn { context, first_chunk }).encode();
@@ -421,10 +424,10 @@ fn messages_that_nobody_signs() {
 #[test]
 fn messages_in_the_wrong_place() {
     let (cluster, tap) = honest();
-    let commit = tap.of_node(1, Kind::RoundCommit);
-    let shares = tap.of_node(2, Kind::UnmaskShares);
+    let commit = tap.frame_from_node(1, Kind::RoundCommit);
+    let shares = tap.frame_from_node(2, Kind::UnmaskShares);
     let relay = tap.to_node(2, Kind::ShareRelay);
-    let ready = tap.of_node(1, Kind::Ready);
+    let ready = tap.frame_from_node(1, Kind::Ready);
     let grant = tap.to_node(1, Kind::UploadGrant);
     let bad_share = |ready: &[u8], relay: &[u8], shares: &[u8]| Evidence::BadShare {
         ready: ready.to_vec(),
@@ -462,10 +465,10 @@ fn messages_in_the_wrong_place() {
 #[test]
 fn too_few_holders_against_a_dealer() {
     let (cluster, tap) = honest();
-    let NodeMessage::RoundCommit(mut commit) = tap.said_by(1, Kind::RoundCommit) else { panic!() };
+    let NodeMessage::RoundCommit(mut commit) = tap.sent_by(1, Kind::RoundCommit) else { panic!() };
     commit.self_commitment = hash("another seed", &[]);
     let commit = NodeMessage::from(commit.signed_by(&cluster.identities[1])).encode();
-    let shares: Vec<_> = (0..5).map(|node| tap.of_node(node, Kind::UnmaskShares)).collect();
+    let shares: Vec<_> = (0..5).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect();
     let dealing = |shares: &[Vec<u8>]| Evidence::BadDealing {
         commit: commit.clone(),
         shares: shares.to_vec(),
@@ -478,7 +481,7 @@ fn too_few_holders_against_a_dealer() {
     let often = vec![shares[0].clone(); 4];
     proves_nothing(&cluster, &dealing(&often), "the shares open no seed");
     // A share that differs from the dealt one is the holder's fault.
-    let NodeMessage::UnmaskShares(mut bad) = tap.said_by(4, Kind::UnmaskShares) else { panic!() };
+    let NodeMessage::UnmaskShares(mut bad) = tap.sent_by(4, Kind::UnmaskShares) else { panic!() };
     bad.self_shares[1].1.0[0] ^= 1;
     let bad = NodeMessage::from(bad.signed_by(&cluster.identities[4])).encode();
     let mixed = [shares[..3].to_vec(), vec![bad]].concat();
@@ -489,16 +492,16 @@ fn too_few_holders_against_a_dealer() {
 fn strangers_signatures() {
     let (cluster, tap) = honest();
     let stranger = &cluster.aggregator;
-    let NodeMessage::RoundCommit(commit) = tap.said_by(1, Kind::RoundCommit) else { panic!() };
+    let NodeMessage::RoundCommit(commit) = tap.sent_by(1, Kind::RoundCommit) else { panic!() };
     let commit = NodeMessage::from(commit.signed_by(stranger)).encode();
-    let shares = tap.of_node(2, Kind::UnmaskShares);
+    let shares = tap.frame_from_node(2, Kind::UnmaskShares);
     let evidence = Evidence::BadOwnShare { commit, shares };
     proves_nothing(&cluster, &evidence, "not signed by any roster member");
-    let NodeMessage::Ready(ready) = tap.said_by(2, Kind::Ready) else { panic!() };
+    let NodeMessage::Ready(ready) = tap.sent_by(2, Kind::Ready) else { panic!() };
     let evidence = Evidence::BadShare {
         ready: NodeMessage::from(ready.signed_by(stranger)).encode(),
         relay: tap.to_node(2, Kind::ShareRelay),
-        shares: tap.of_node(2, Kind::UnmaskShares),
+        shares: tap.frame_from_node(2, Kind::UnmaskShares),
     };
     proves_nothing(&cluster, &evidence, "the holder did not accept this relay");
 }
@@ -509,24 +512,24 @@ fn strangers_signatures() {
 fn damaged_bytes() {
     let (cluster, tap) = honest();
     let limits = Limits::for_members(6);
-    let ready = tap.of_node(1, Kind::Ready);
+    let ready = tap.frame_from_node(1, Kind::Ready);
     let evidence = [
-        equivocation(ready.clone(), tap.of_node(2, Kind::Ready)),
+        equivocation(ready.clone(), tap.frame_from_node(2, Kind::Ready)),
         Evidence::BadShare {
             ready: ready.clone(),
             relay: tap.to_node(1, Kind::ShareRelay),
-            shares: tap.of_node(1, Kind::UnmaskShares),
+            shares: tap.frame_from_node(1, Kind::UnmaskShares),
         },
         Evidence::BadOwnShare {
-            commit: tap.of_node(1, Kind::RoundCommit),
-            shares: tap.of_node(1, Kind::UnmaskShares),
+            commit: tap.frame_from_node(1, Kind::RoundCommit),
+            shares: tap.frame_from_node(1, Kind::UnmaskShares),
         },
         Evidence::BadDealing {
-            commit: tap.of_node(1, Kind::RoundCommit),
-            shares: (0..5).map(|node| tap.of_node(node, Kind::UnmaskShares)).collect(),
+            commit: tap.frame_from_node(1, Kind::RoundCommit),
+            shares: (0..5).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect(),
         },
         Evidence::AlteredRelay {
-            commit: tap.of_node(1, Kind::RoundCommit),
+            commit: tap.frame_from_node(1, Kind::RoundCommit),
             relay: tap.to_node(2, Kind::ShareRelay),
         },
     ];

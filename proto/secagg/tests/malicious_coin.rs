@@ -40,11 +40,11 @@ fn everybody_computes_the_graph_that_the_coins_give() {
     }
     let facts = setup.server.facts().unwrap();
     assert_ne!(facts.coin, Digest::ZERO);
-    let graph = Graph::of(&setup.roster.thresholds, &facts.coin);
+    let graph = Graph::new(&setup.roster.thresholds, &facts.coin);
     for (node, epoch) in (0u16..).map(NodeIndex).zip(&dones) {
         assert_eq!(**epoch.graph(), graph);
-        assert_eq!(epoch.reached(), graph.peers(node));
-        assert_eq!(epoch.reached().len(), 12);
+        assert_eq!(epoch.keyed_peers(), graph.peers(node));
+        assert_eq!(epoch.keyed_peers().len(), 12);
         assert_eq!(epoch.transcript(), facts.transcript);
     }
 }
@@ -177,11 +177,11 @@ fn a_missing_reveal_is_named_excluded_and_the_epoch_begins_anew() {
     expected.remove(NodeIndex(4));
     assert_eq!(members, Some(expected));
     assert_eq!(evicted(&log), [(4, "it did not open its coin for the graph")]);
-    let only = NodeSet::of(16, [NodeIndex(4)]);
+    let only = NodeSet::from_nodes(16, [NodeIndex(4)]);
     assert_eq!(restarts(&log), [(0, NodeSet::new(16)), (1, only)]);
     // The first setup is discarded: the keys derive from the second coin.
     let Keying::Done(epoch) = &states[&NodeIndex(0)] else { panic!("node 0 has its keys") };
-    assert!(!epoch.reached().contains(NodeIndex(4)));
+    assert!(!epoch.keyed_peers().contains(NodeIndex(4)));
     assert!(!epoch.members().contains(NodeIndex(4)));
 }
 
@@ -198,7 +198,7 @@ fn missing_reveals_to_the_last_restart_end_the_epoch() {
     let Some(ServerOutput::Aborted(abort)) = log.last() else { panic!("expected an abort") };
     let Abort { reason, blamed, .. } = abort;
     assert_eq!(*reason, AbortReason::CoinNotOpened);
-    assert_eq!(*blamed, NodeSet::of(16, [1, 2, 3, 4].map(NodeIndex)));
+    assert_eq!(*blamed, NodeSet::from_nodes(16, [1, 2, 3, 4].map(NodeIndex)));
     assert!(abort.to_string().contains("to blame: node 1, 2, 3, 4"), "{abort}");
 }
 
@@ -248,11 +248,11 @@ fn a_false_word_about_a_node_that_is_no_peer() {
         }
     }
     let (epoch, mut done) = last.unwrap();
-    let strangers = NodeSet::full(16).difference(&epoch.reached());
+    let strangers = NodeSet::full(16).difference(&epoch.keyed_peers());
     let stranger = strangers.iter().find(|node| *node != zero).unwrap();
     done.without.insert(stranger);
     let done = done.signed_by(&setup.identities[0]);
     let words = "complained about nodes that confirmed nothing to it";
     blames(setup.server.handle(zero, done.into()), Party::Node(zero), words);
-    assert_eq!(setup.server.waiting_for(), NodeSet::of(16, [zero]));
+    assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(16, [zero]));
 }

@@ -194,8 +194,8 @@ fn collude(kind: Kind, change: impl Fn(&Identity, NodeMessage) -> Vec<NodeMessag
 /// corrupt one.
 #[track_caller]
 fn one_for_one((outcome, vectors): Round) {
-    let out = NodeSet::of(11, [0, 5].map(NodeIndex));
-    assert_eq!(NodeSet::of(11, outcome.evicted.keys().copied()), out, "{outcome:?}");
+    let out = NodeSet::from_nodes(11, [0, 5].map(NodeIndex));
+    assert_eq!(NodeSet::from_nodes(11, outcome.evicted.keys().copied()), out, "{outcome:?}");
     let rest = NodeSet::full(11).difference(&out);
     assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
 }
@@ -203,7 +203,7 @@ fn one_for_one((outcome, vectors): Round) {
 #[test]
 fn two_colluders_cannot_evict_an_honest_node_alone() {
     one_for_one(collude(Kind::Ready, |identity, message| {
-        let (context, against) = (message.context(), NodeSet::of(11, [NodeIndex(5)]));
+        let (context, against) = (message.context(), NodeSet::from_nodes(11, [NodeIndex(5)]));
         let complaint = Complaint { context, against, signature: [0; 64] };
         vec![complaint.signed_by(identity).into(), message]
     }));
@@ -226,7 +226,7 @@ fn two_colluders_cannot_evict_an_honest_node_alone() {
 fn a_slanderer_of_more_nodes_than_may_be_corrupt_goes_alone() {
     let slander = |most: u16| {
         collude(Kind::Ready, move |identity, message| {
-            let against = NodeSet::of(11, (5..5 + most).map(NodeIndex));
+            let against = NodeSet::from_nodes(11, (5..5 + most).map(NodeIndex));
             let complaint = Complaint { context: message.context(), against, signature: [0; 64] };
             vec![complaint.signed_by(identity).into(), message]
         })

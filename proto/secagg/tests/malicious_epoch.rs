@@ -44,7 +44,7 @@ fn a_start_that_is_not_the_aggregators_or_of_another_roster() {
     let (other, _, _) = parties(lowered);
     let start = EpochStart::new(&other, &setup.aggregator, 4, 0, none);
     blames(open(&start), AGGREGATOR, "another job or roster");
-    let without_me = NodeSet::of(4, [NodeIndex(0)]);
+    let without_me = NodeSet::from_nodes(4, [NodeIndex(0)]);
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 1, without_me);
     blames(open(&start), AGGREGATOR, "left this node out");
 }
@@ -91,7 +91,7 @@ fn nodes_left_out_for_nothing() {
 
 /// Returns a plausible excluded set: node 3 from the first restart on.
 fn left_out(restart: u8) -> NodeSet {
-    NodeSet::of(4, (restart > 0).then_some(NodeIndex(3)))
+    NodeSet::from_nodes(4, (restart > 0).then_some(NodeIndex(3)))
 }
 
 #[test]
@@ -122,7 +122,11 @@ fn swapped_public_keys_on_the_roll() {
     blames(with(|list| list.hellos[1].keys = list.hellos[2].keys), AGGREGATOR, bad);
     blames(with(|list| list.hellos.swap(1, 2)), AGGREGATOR, "out of order");
     blames(with(|list| list.hellos[2] = list.hellos[1].clone()), AGGREGATOR, "twice");
-    blames(with(|list| list.hellos[3].from = NodeIndex(9)), AGGREGATOR, "which is not on the roster");
+    blames(
+        with(|list| list.hellos[3].from = NodeIndex(9)),
+        AGGREGATOR,
+        "which is not on the roster",
+    );
     blames(
         with(|list| list.hellos.retain(|hello| hello.from.0 != 0)),
         AGGREGATOR,
@@ -136,7 +140,7 @@ fn swapped_public_keys_on_the_roll() {
 #[test]
 fn an_excluded_node_on_the_roll() {
     let setup = Setup::new(four());
-    let out = NodeSet::of(4, [NodeIndex(3)]);
+    let out = NodeSet::from_nodes(4, [NodeIndex(3)]);
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 9, 1, out);
     let mut states = Vec::new();
     let mut hellos = Vec::new();
@@ -290,7 +294,7 @@ fn encapsulations_that_are_not_the_peers() {
     let result = with_kems(|kems, _| kems.parcels.truncate(1));
     blames(result, AGGREGATOR, "reaches 2 nodes, fewer than 3");
     let (epoch, done) = with_kems(|kems, _| kems.parcels.truncate(2)).unwrap();
-    assert_eq!(epoch.reached(), NodeSet::of(4, [1, 2].map(NodeIndex)));
+    assert_eq!(epoch.keyed_peers(), NodeSet::from_nodes(4, [1, 2].map(NodeIndex)));
     assert!(done.without.is_empty(), "what did not arrive was not refused");
 }
 
@@ -314,8 +318,8 @@ fn a_key_confirmation_that_does_not_fit_is_refused_and_said() {
             kems.parcels[1] = parcel;
         })
         .unwrap();
-        assert_eq!(done.without, NodeSet::of(4, [NodeIndex(2)]));
-        assert_eq!(epoch.reached(), NodeSet::of(4, [1, 3].map(NodeIndex)));
+        assert_eq!(done.without, NodeSet::from_nodes(4, [NodeIndex(2)]));
+        assert_eq!(epoch.keyed_peers(), NodeSet::from_nodes(4, [1, 3].map(NodeIndex)));
         assert_eq!(*epoch.members(), NodeSet::full(4), "the roll stays what was signed");
     }
 }

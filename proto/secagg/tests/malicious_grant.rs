@@ -8,7 +8,7 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::{
-    Tap, VICTIM, attack, attack_with, blames, cluster, nodes, only_upload, refused, roomy,
+    Tap, VICTIM, assert_refused, attack, attack_with, blames, cluster, nodes, only_upload, roomy,
     stopped_at, with_grant,
 };
 use common::run;
@@ -20,14 +20,14 @@ use tributary_secagg::{
 #[test]
 fn grants_that_are_too_small_or_name_others() {
     let small = with_grant(&[0, 1, 2]);
-    refused(&small, "fewer than u_min");
+    assert_refused(&small, "fewer than u_min");
     assert!(!small.charged.contains_key(&VICTIM), "nothing was charged");
     let absent = BTreeMap::from([(NodeIndex(4), Kind::RoundCommit)]);
     let outcome = attack_with(absent, Kind::UploadGrant, |aggregator, message| {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { granted: NodeSet::full(5), ..grant }.signed_by(aggregator).into()]
     });
-    refused(&outcome, "hold nodes (4) outside the set before");
+    assert_refused(&outcome, "hold nodes (4) outside the set before");
 }
 
 /// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer, and so never
@@ -51,7 +51,7 @@ fn a_grant_that_names_a_node_this_node_complained_about() {
     let view = cluster.view(0, 0, 2);
     let tap = Tap::default();
     let outcome = run(&mut cluster, &view, &vectors, tap.over(|_, message| vec![message], deaf));
-    refused(&outcome, "named granted nodes that hold nodes (2) outside the set before");
+    assert_refused(&outcome, "named granted nodes that hold nodes (2) outside the set before");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
@@ -63,7 +63,7 @@ fn a_second_grant_after_the_first() {
             UploadGrant { granted: nodes(&[0, 1, 2, 3]), ..grant.clone() }.signed_by(aggregator);
         vec![message.clone(), message.clone(), other.into()]
     });
-    refused(&outcome, "two different UploadGrant");
+    assert_refused(&outcome, "two different UploadGrant");
     let (who, what) = proof(&outcome);
     assert_eq!(who, Party::Aggregator);
     assert!(what.contains("two different UploadGrant messages in one context"), "{what}");
@@ -103,9 +103,9 @@ fn a_turn_that_skips_chunks() {
         })
     };
     let outcome = skip(1);
-    refused(&outcome, "asked for chunk 1 of a vector of which it has nothing");
+    assert_refused(&outcome, "asked for chunk 1 of a vector of which it has nothing");
     assert!(!outcome.charged.contains_key(&VICTIM));
-    refused(&skip(u32::MAX), "asked for chunk 4294967295");
+    assert_refused(&skip(u32::MAX), "asked for chunk 4294967295");
     // After the upload as well, past the end.
     let mut cluster = cluster();
     let (mut outcome, message) = stopped_at(&mut cluster, Kind::SurvivorManifest);
@@ -262,7 +262,7 @@ fn a_message_of_another_context_or_phase() {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { context: Digest::ZERO, ..grant }.signed_by(aggregator).into()]
     });
-    refused(&outcome, "of another context");
+    assert_refused(&outcome, "of another context");
     let outcome = attack(Kind::UploadGrant, |_, message| {
         let context = message.context();
         let quorum = SurvivorQc {
@@ -273,5 +273,5 @@ fn a_message_of_another_context_or_phase() {
         };
         vec![quorum.into(), message]
     });
-    refused(&outcome, "while this node was waiting for permission to upload");
+    assert_refused(&outcome, "while this node was waiting for permission to upload");
 }

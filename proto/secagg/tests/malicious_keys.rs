@@ -60,17 +60,17 @@ fn bad_confirmation(towards: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessa
 #[test]
 fn a_bad_key_confirmation_towards_one_separates_the_pair() {
     let (members, evicted, states) = eight(2, bad_confirmation(&[5]));
-    assert_eq!(members, NodeSet::of(8, [0, 1, 3, 4, 6, 7].map(NodeIndex)));
+    assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 6, 7].map(NodeIndex)));
     let words = |node| format!("its key confirmation and that of node {node} do not fit");
     assert_eq!(evicted, [(2, words(5)), (5, words(2))]);
     let Keying::Done(epoch) = &states[&NodeIndex(5)] else { panic!("node 5 has its keys") };
-    assert!(!epoch.reached().contains(NodeIndex(2)));
+    assert!(!epoch.keyed_peers().contains(NodeIndex(2)));
 }
 
 #[test]
 fn a_bad_key_confirmation_towards_many_puts_the_liar_out_alone() {
     let (members, evicted, _) = eight(2, bad_confirmation(&[0, 5, 7]));
-    assert_eq!(members, NodeSet::of(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
+    assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
     let words = "its key confirmation and that of node 0, 5, 7 do not fit".to_owned();
     assert_eq!(evicted, [(2, words)]);
 }
@@ -80,7 +80,7 @@ fn slander(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
     let setup = Setup::new(Thresholds::complete_graph(8, 0.1, 0.4, 5).unwrap());
     move |message| {
         let NodeMessage::EpochDone(mut done) = message else { return Some(message) };
-        done.without = NodeSet::of(8, against.iter().copied().map(NodeIndex));
+        done.without = NodeSet::from_nodes(8, against.iter().copied().map(NodeIndex));
         Some(done.signed_by(&setup.identities[2]).into())
     }
 }
@@ -88,10 +88,10 @@ fn slander(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
 #[test]
 fn a_false_word_about_confirmations_takes_one_along_and_never_more() {
     let (members, evicted, _) = eight(2, slander(&[6]));
-    assert_eq!(members, NodeSet::of(8, [0, 1, 3, 4, 5, 7].map(NodeIndex)));
+    assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 7].map(NodeIndex)));
     assert_eq!(evicted.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [2, 6]);
     let (members, evicted, _) = eight(2, slander(&[0, 1, 3, 4, 5, 6, 7]));
-    assert_eq!(members, NodeSet::of(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
+    assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
     assert_eq!(evicted.len(), 1, "whoever accuses everybody goes alone: {evicted:?}");
 }
 
@@ -108,7 +108,7 @@ fn bad_keys_are_refused_at_the_hello_and_the_others_go_on() {
             setup.resign_hello(&mut hello);
             Some(hello.into())
         });
-        assert_eq!(members, NodeSet::of(8, [0, 1, 2, 3, 5, 6, 7].map(NodeIndex)));
+        assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 2, 3, 5, 6, 7].map(NodeIndex)));
         assert!(evicted.is_empty());
     }
 }
@@ -162,7 +162,7 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
         let words = "offered the epoch keys of another node";
         blames(setup.server.handle(NodeIndex(0), copied.into()), zero, words);
     }
-    assert_eq!(setup.server.waiting_for(), NodeSet::of(4, [0, 2, 3].map(NodeIndex)));
+    assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(4, [0, 2, 3].map(NodeIndex)));
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
     second.parcels[0].confirmation[0] ^= 1;
     let words = "two different sets of encapsulations";
     blames(setup.server.handle(zero, second.into()), Party::Node(zero), words);
-    assert_eq!(setup.server.waiting_for(), NodeSet::of(4, [1, 2, 3].map(NodeIndex)));
+    assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(4, [1, 2, 3].map(NodeIndex)));
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn deadlines_go_on_without_the_missing_or_abort() {
     for hello in setup.hellos.clone().into_iter().take(3) {
         setup.server.handle(hello.entry.from, hello.into()).unwrap();
     }
-    assert_eq!(setup.server.waiting_for(), NodeSet::of(4, [NodeIndex(3)]));
+    assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(4, [NodeIndex(3)]));
     let out = sends(setup.server.deadline());
     assert_eq!(out.iter().filter(|(node, _)| node.0 == 3).count(), 0);
     assert_eq!(out.len(), 6, "roll and keys for three nodes");
@@ -283,5 +283,5 @@ fn deadlines_go_on_without_the_missing_or_abort() {
     let [(NodeIndex(2), ServerMessage::Abort(abort))] = out.as_slice() else { panic!("{out:?}") };
     assert_eq!(abort.reason, AbortReason::NotIncluded);
     let facts = setup.server.facts().unwrap();
-    assert_eq!(facts.members, NodeSet::of(4, [0, 1, 3].map(NodeIndex)));
+    assert_eq!(facts.members, NodeSet::from_nodes(4, [0, 1, 3].map(NodeIndex)));
 }

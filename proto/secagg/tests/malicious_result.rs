@@ -5,7 +5,7 @@
 
 use crate::common;
 
-use common::attack::{VICTIM, attack, blames, cluster, only_send, refused, stopped_at};
+use common::attack::{VICTIM, assert_refused, attack, blames, cluster, only_send, stopped_at};
 use common::{Script, lanes, run, state_of, words};
 use tributary_secagg::messages::{Kind, ResultAck, ResultQc, SignedMessage as _, SurvivorAck};
 use tributary_secagg::{
@@ -20,7 +20,7 @@ fn a_wrong_sum_or_sum_root() {
         result.sum_root = Digest::ZERO;
         vec![result.signed_by(aggregator).into()]
     });
-    refused(&outcome, "signed the sum root");
+    assert_refused(&outcome, "signed the sum root");
     let outcome = attack(Kind::SumChunk, |_, message| {
         let ServerMessage::SumChunk(mut chunk) = message else { unreachable!() };
         let mut data = chunk.data.to_vec();
@@ -28,16 +28,16 @@ fn a_wrong_sum_or_sum_root() {
         chunk.data = data.into();
         vec![chunk.into()]
     });
-    refused(&outcome, "signed the sum root");
+    assert_refused(&outcome, "signed the sum root");
     let outcome = attack(Kind::SumChunk, |_, _| Vec::new());
-    refused(&outcome, "ended its vector after 0 of 1 chunks");
+    assert_refused(&outcome, "ended its vector after 0 of 1 chunks");
     let outcome = attack(Kind::SumChunk, |_, message| {
         let ServerMessage::SumChunk(chunk) = &message else { unreachable!() };
         let mut more = chunk.clone();
         more.index = 1;
         vec![message.clone(), more.into()]
     });
-    refused(&outcome, "more than the 6 lanes");
+    assert_refused(&outcome, "more than the 6 lanes");
 }
 
 /// The aggregator sends one node a different, validly signed sum. The node cannot detect this alone, but no quorum
@@ -156,7 +156,10 @@ fn more_signatures_than_a_quorum() {
         quorum.signatures.sort();
         vec![quorum.into()]
     });
-    refused(&outcome, "presented a bad result certificate: 5 signatures where 4 make a quorum");
+    assert_refused(
+        &outcome,
+        "presented a bad result certificate: 5 signatures where 4 make a quorum",
+    );
 }
 
 /// A slow node may see the certificate before it has computed its own state. It

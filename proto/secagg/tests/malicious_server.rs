@@ -8,7 +8,7 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::{
-    Tap, VICTIM, attack, attack_in, cluster, nodes, refused, roomy, with_grant, with_relay,
+    Tap, VICTIM, assert_refused, attack, attack_in, cluster, nodes, roomy, with_grant, with_relay,
     with_relay_in, with_start,
 };
 use common::run;
@@ -29,32 +29,32 @@ fn an_untouched_round_succeeds() {
 #[test]
 fn another_model_hash_for_one_node() {
     let outcome = with_start(|start| start.view.state_hash = hash("other model", &[]));
-    refused(&outcome, "state hash");
+    assert_refused(&outcome, "state hash");
 }
 
 #[test]
 fn other_parameters_operation_length_or_history() {
-    refused(&with_start(|start| start.view.params_hash = Digest::ZERO), "parameter hash");
-    refused(&with_start(|start| start.view.operation = 2), "operation");
-    refused(&with_start(|start| start.view.vector_len = 7), "vector length");
+    assert_refused(&with_start(|start| start.view.params_hash = Digest::ZERO), "parameter hash");
+    assert_refused(&with_start(|start| start.view.operation = 2), "operation");
+    assert_refused(&with_start(|start| start.view.vector_len = 7), "vector length");
     let narrow = LaneBits::new(16).unwrap();
-    refused(&with_start(|start| start.view.lane_bits = narrow), "lane width");
-    refused(&with_start(|start| start.view.previous = hash("fork", &[])), "previous result");
-    refused(&with_start(|start| start.view.round = 4), "round");
-    refused(&with_start(|start| start.view.attempt = 2), "attempt");
-    refused(&with_start(|start| start.epoch = 2), "epoch");
-    refused(&with_start(|start| start.context = Digest::ZERO), "context differs");
+    assert_refused(&with_start(|start| start.view.lane_bits = narrow), "lane width");
+    assert_refused(&with_start(|start| start.view.previous = hash("fork", &[])), "previous result");
+    assert_refused(&with_start(|start| start.view.round = 4), "round");
+    assert_refused(&with_start(|start| start.view.attempt = 2), "attempt");
+    assert_refused(&with_start(|start| start.epoch = 2), "epoch");
+    assert_refused(&with_start(|start| start.context = Digest::ZERO), "context differs");
 }
 
 #[test]
 fn a_cohort_that_is_too_small() {
-    refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2])), "fewer than u_min");
+    assert_refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2])), "fewer than u_min");
 }
 
 /// A different cohort gives a different context, which has no quorum.
 #[test]
 fn another_cohort_for_one_node() {
-    refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2, 3])), "context differs");
+    assert_refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2, 3])), "context differs");
     let mut cluster = cluster();
     let (roster, transcript) = (cluster.roster.clone(), cluster.facts.transcript);
     let outcome = attack_in(&mut cluster, BTreeMap::new(), Kind::RoundStart, |key, message| {
@@ -64,17 +64,17 @@ fn another_cohort_for_one_node() {
         vec![start.signed_by(key).into()]
     });
     // The victim has a different context, so its messages and those of the others are mutually invalid.
-    refused(&outcome, "of another context");
+    assert_refused(&outcome, "of another context");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
 #[test]
 fn this_node_is_missing_from_the_cohort_the_committed_or_the_granted() {
     let words = "leave this node out";
-    refused(&with_start(|start| start.cohort = nodes(&[1, 2, 3, 4])), words);
-    refused(&with_relay(|relay| relay.committed = nodes(&[1, 2, 3, 4])), words);
+    assert_refused(&with_start(|start| start.cohort = nodes(&[1, 2, 3, 4])), words);
+    assert_refused(&with_relay(|relay| relay.committed = nodes(&[1, 2, 3, 4])), words);
     let granted = with_grant(&[1, 2, 3, 4]);
-    refused(&granted, words);
+    assert_refused(&granted, words);
     assert!(!granted.charged.contains_key(&VICTIM), "nothing was charged");
 }
 
@@ -83,8 +83,8 @@ fn this_node_is_missing_from_the_cohort_the_committed_or_the_granted() {
 #[test]
 fn duplicate_ids() {
     let twice = with_relay(|relay| relay.parcels[1] = relay.parcels[0].clone());
-    refused(&twice, "other shares than those of the nodes");
-    refused(&with_relay(|relay| relay.quorum[1] = relay.quorum[0]), "counted twice");
+    assert_refused(&twice, "other shares than those of the nodes");
+    assert_refused(&with_relay(|relay| relay.quorum[1] = relay.quorum[0]), "counted twice");
     let honest = cluster().roster;
     let mut members = honest.members.clone();
     members[1] = members[0];
@@ -120,7 +120,7 @@ fn a_lowered_threshold_is_another_context() {
         let transcript = hash("epoch of the other roster", &[&other.digest().0]);
         start.context = context(&other, &transcript, &view, &start.cohort);
     });
-    refused(&outcome, "context differs");
+    assert_refused(&outcome, "context differs");
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn messages_not_signed_by_the_aggregator() {
                 other => other,
             }]
         });
-        refused(&outcome, "bad signature");
+        assert_refused(&outcome, "bad signature");
     }
 }
 
@@ -184,11 +184,11 @@ fn swapped_or_altered_ciphertexts() {
         let words = "works with another relay than the one it was sent";
         assert_eq!(outcome.evicted, BTreeMap::from([(VICTIM, words.to_owned())]));
         assert!(outcome.evidence.is_empty(), "nothing proves anything of the victim");
-        let rest = NodeSet::of(6, [1, 2, 3, 4, 5].map(NodeIndex));
+        let rest = NodeSet::from_nodes(6, [1, 2, 3, 4, 5].map(NodeIndex));
         assert_eq!(outcome.opened.unwrap().1, rest);
         assert!(!outcome.charged.contains_key(&VICTIM));
         let evidence = Evidence::AlteredRelay {
-            commit: tap.of_node(2, Kind::RoundCommit),
+            commit: tap.frame_from_node(2, Kind::RoundCommit),
             relay: tap.to_node(0, Kind::ShareRelay),
         };
         let (who, what) = evidence.verify(&cluster.roster).unwrap();
@@ -215,10 +215,10 @@ fn altered_ciphertexts_of_too_many_nodes() {
 #[test]
 fn parcels_of_or_for_other_nodes() {
     let swapped = with_relay(|relay| relay.parcels.swap(0, 1));
-    refused(&swapped, "other shares than those of the nodes");
-    refused(&with_relay(|relay| relay.parcels[0].to = NodeIndex(2)), "for another node");
+    assert_refused(&swapped, "other shares than those of the nodes");
+    assert_refused(&with_relay(|relay| relay.parcels[0].to = NodeIndex(2)), "for another node");
     let missing = with_relay(|relay| relay.parcels.truncate(3));
-    refused(&missing, "other shares than those of the nodes");
+    assert_refused(&missing, "other shares than those of the nodes");
 }
 
 /// Shares from an earlier attempt cannot be decrypted with this attempt's keys.
@@ -248,7 +248,7 @@ fn ciphertexts_replayed_from_an_earlier_attempt() {
     let [(VICTIM, NodeIndex(2), why)] = outcome.complaints.as_slice() else { panic!() };
     assert!(why.contains("do not open under the pair's key and this context"), "{why}");
     let evidence = Evidence::AlteredRelay {
-        commit: second.of_node(2, Kind::RoundCommit),
+        commit: second.frame_from_node(2, Kind::RoundCommit),
         relay: second.to_node(0, Kind::ShareRelay),
     };
     assert_eq!(evidence.verify(&cluster.roster).unwrap().0, Party::Aggregator);
@@ -263,7 +263,7 @@ fn ciphertexts_replayed_from_an_earlier_attempt() {
         })),
         ..common::Script::default()
     };
-    refused(&run(&mut cluster, &view, &vectors, script), "of another context");
+    assert_refused(&run(&mut cluster, &view, &vectors, script), "of another context");
 }
 
 /// Every node signed that it is in this context, and exactly tau of the signatures are
@@ -277,21 +277,24 @@ fn a_first_quorum_with_more_signers_than_tau() {
         let statement = tributary_secagg::messages::quorum_statement(&relay.context);
         relay.quorum.push((NodeIndex(4), identity.sign(&statement.0)));
     });
-    refused(&outcome, "5 signatures where 4 make a quorum");
+    assert_refused(&outcome, "5 signatures where 4 make a quorum");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
 #[test]
 fn a_first_quorum_with_forged_duplicated_or_missing_signers() {
-    refused(&with_relay(|relay| relay.quorum.truncate(3)), "3 signatures are no quorum of 4");
-    refused(&with_relay(|relay| relay.quorum[1] = relay.quorum[0]), "counted twice");
-    refused(&with_relay(|relay| relay.quorum.swap(0, 1)), "counted twice or out of order");
-    refused(&with_relay(|relay| relay.quorum[2].1[7] ^= 1), "signature of node 2 is forged");
+    assert_refused(
+        &with_relay(|relay| relay.quorum.truncate(3)),
+        "3 signatures are no quorum of 4",
+    );
+    assert_refused(&with_relay(|relay| relay.quorum[1] = relay.quorum[0]), "counted twice");
+    assert_refused(&with_relay(|relay| relay.quorum.swap(0, 1)), "counted twice or out of order");
+    assert_refused(&with_relay(|relay| relay.quorum[2].1[7] ^= 1), "signature of node 2 is forged");
     let outcome = with_relay(|relay| {
         relay.committed = nodes(&[0, 1, 2]);
         relay.parcels.truncate(2);
     });
-    refused(&outcome, "fewer than u_min");
+    assert_refused(&outcome, "fewer than u_min");
     // The aggregator's set of committed nodes omits node 4.
     let mut cluster = roomy();
     let outcome = with_relay_in(&mut cluster, |relay| {
@@ -300,5 +303,5 @@ fn a_first_quorum_with_forged_duplicated_or_missing_signers() {
         let last = relay.quorum[3].1;
         relay.quorum[3] = (NodeIndex(5), last);
     });
-    refused(&outcome, "signer 5 has no vote");
+    assert_refused(&outcome, "signer 5 has no vote");
 }

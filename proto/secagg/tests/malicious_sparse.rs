@@ -8,7 +8,7 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::{Tap, VICTIM, attack_in, refused, restrict};
+use common::attack::{Tap, VICTIM, assert_refused, attack_in, restrict};
 use common::keying::ring;
 use common::{Cluster, Outcome, Script, plain_sum, run};
 use tributary_secagg::messages::{Kind, SignedMessage as _, UploadGrant};
@@ -36,7 +36,7 @@ fn few_holders(cluster: &Cluster) -> NodeSet {
 fn too_few(outcome: &Outcome, name: &str) {
     let words =
         format!("named {name} that hold 7 holders of this node's shares, fewer than shamir_t = 8");
-    refused(outcome, &words);
+    assert_refused(outcome, &words);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
         vec![relay.signed_by(key).into()]
     });
     let fault = &outcome.faults[&VICTIM];
-    let refused = NodeSet::of(16, dealers.iter().copied());
+    let refused = NodeSet::from_nodes(16, dealers.iter().copied());
     let words = format!("the shares of nodes {refused}, too many to go on");
     assert!(fault.to_string().contains(&words), "{fault}");
     assert_eq!(fault.suspects(), [Party::Node(dealers[0]), Party::Aggregator]);
@@ -132,8 +132,8 @@ fn one_altered_ciphertext_separates_the_pair() {
     let outcome = run(&mut cluster, &view, &vectors, script);
     let [(by, about, _)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
     assert_eq!((*by, *about), (VICTIM, dealer));
-    let out = NodeSet::of(16, [VICTIM, dealer]);
-    assert_eq!(NodeSet::of(16, outcome.evicted.keys().copied()), out);
+    let out = NodeSet::from_nodes(16, [VICTIM, dealer]);
+    assert_eq!(NodeSet::from_nodes(16, outcome.evicted.keys().copied()), out);
     let rest = NodeSet::full(16).difference(&out);
     assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
 }
@@ -211,12 +211,12 @@ fn no_coin_convicts_an_honest_dealer() {
     let outcome = cheat(&tap, &mut cluster, dies, Kind::Ready, |_, message| message);
     assert!(outcome.certified.is_some() && outcome.evicted.is_empty());
     for dealer in 0..16u16 {
-        let commit = tap.of_node(dealer, Kind::RoundCommit);
+        let commit = tap.frame_from_node(dealer, Kind::RoundCommit);
         let holders = cluster.epochs[usize::from(dealer)].graph().peers(NodeIndex(dealer));
         let frames: Vec<_> = holders
             .iter()
             .filter(|node| node.0 != 5)
-            .map(|node| tap.of_node(node.0, Kind::UnmaskShares))
+            .map(|node| tap.frame_from_node(node.0, Kind::UnmaskShares))
             .collect();
         for first in 0..=frames.len() - 8 {
             for backwards in [false, true] {
@@ -234,8 +234,8 @@ fn no_coin_convicts_an_honest_dealer() {
     let peers = cluster.epochs[0].graph().peers(VICTIM);
     let stranger = (1..16).find(|node| *node != 5 && !peers.contains(NodeIndex(*node))).unwrap();
     let evidence = Evidence::BadDealing {
-        commit: tap.of_node(0, Kind::RoundCommit),
-        shares: vec![tap.of_node(stranger, Kind::UnmaskShares); 8],
+        commit: tap.frame_from_node(0, Kind::RoundCommit),
+        shares: vec![tap.frame_from_node(stranger, Kind::UnmaskShares); 8],
     };
     assert!(evidence.verify(&cluster.roster).is_err());
 }
@@ -277,7 +277,7 @@ fn a_complaint_about_a_node_that_is_no_peer() {
     let tap = Tap::default();
     let outcome = cheat(&tap, &mut cluster, BTreeMap::new(), Kind::Ready, |peers, message| {
         let stranger = (0..16).map(NodeIndex).find(|node| node.0 != 2 && !peers.contains(*node));
-        let against = NodeSet::of(16, stranger);
+        let against = NodeSet::from_nodes(16, stranger);
         tributary_secagg::messages::Complaint {
             context: message.context(),
             against,

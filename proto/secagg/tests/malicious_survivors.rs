@@ -9,8 +9,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use common::attack::{
-    Tap, VICTIM, attack, attack_with, blames, cluster, disputed, nodes, only_send, only_upload,
-    refused, restrict, stopped_at, with_manifest, with_quorum,
+    Tap, VICTIM, assert_disputed, assert_refused, attack, attack_with, blames, cluster, nodes,
+    only_send, only_upload, restrict, stopped_at, with_manifest, with_quorum,
 };
 use common::{Cluster, Script, plain_sum, run};
 use tributary_secagg::messages::{
@@ -24,12 +24,12 @@ use tributary_secagg::{
 
 #[test]
 fn survivors_below_the_floor() {
-    refused(&with_manifest(|m| restrict(m, nodes(&[0, 1, 2]))), "fewer than u_min");
+    assert_refused(&with_manifest(|m| restrict(m, nodes(&[0, 1, 2]))), "fewer than u_min");
 }
 
 #[test]
 fn survivors_without_this_node() {
-    refused(&with_manifest(|m| restrict(m, nodes(&[1, 2, 3, 4]))), "leave this node out");
+    assert_refused(&with_manifest(|m| restrict(m, nodes(&[1, 2, 3, 4]))), "leave this node out");
 }
 
 #[test]
@@ -41,15 +41,15 @@ fn survivors_outside_the_granted() {
         manifest.roots.push(Digest::ZERO);
         vec![manifest.signed_by(aggregator).into()]
     });
-    refused(&outcome, "hold nodes (4) outside the set before");
+    assert_refused(&outcome, "hold nodes (4) outside the set before");
 }
 
 #[test]
 fn a_manifest_on_another_granted_set_or_other_vectors() {
-    refused(&with_manifest(|m| m.granted_hash = Digest::ZERO), "different P2");
-    refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "another root for this node");
-    refused(&with_manifest(|m| m.roots.swap(0, 1)), "another root for this node");
-    refused(&with_manifest(|m| m.roots.truncate(4)), "other roots");
+    assert_refused(&with_manifest(|m| m.granted_hash = Digest::ZERO), "different P2");
+    assert_refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "another root for this node");
+    assert_refused(&with_manifest(|m| m.roots.swap(0, 1)), "another root for this node");
+    assert_refused(&with_manifest(|m| m.roots.truncate(4)), "other roots");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn two_manifests_under_one_context() {
         restrict(&mut other, nodes(&[0, 1, 2, 3]));
         vec![message.clone(), other.signed_by(aggregator).into()]
     });
-    refused(&outcome, "two different SurvivorManifest");
+    assert_refused(&outcome, "two different SurvivorManifest");
     let evidence = outcome.nodes[&VICTIM].evidence().expect("a proof");
     let (who, what) = evidence.verify(&cluster().roster).unwrap();
     assert_eq!(who, Party::Aggregator);
@@ -80,7 +80,7 @@ fn a_peer_in_the_sum_and_dropped_at_once() {
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert!(outcome.certified.is_some());
     for node in 0..4 {
-        let NodeMessage::UnmaskShares(shares) = tap.said_by(node, Kind::UnmaskShares) else {
+        let NodeMessage::UnmaskShares(shares) = tap.sent_by(node, Kind::UnmaskShares) else {
             unreachable!()
         };
         let of_self: Vec<u16> = shares.self_shares.iter().map(|(node, _)| node.0).collect();
@@ -91,7 +91,7 @@ fn a_peer_in_the_sum_and_dropped_at_once() {
     let both = with_manifest(|manifest| {
         manifest.survivors = nodes(&[0, 1, 2, 3]);
     });
-    refused(&both, "other roots than those of the survivors");
+    assert_refused(&both, "other roots than those of the survivors");
 }
 
 /// The manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others reconstruct its
@@ -170,7 +170,7 @@ fn both_share_kinds_for_one_peer() {
     let script =
         Script { server: Some(Box::new(server)), node: Some(Box::new(node)), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    refused(&outcome, "two different SurvivorManifest");
+    assert_refused(&outcome, "two different SurvivorManifest");
     let given_out = given_out.into_inner();
     assert_eq!(given_out.len(), 1, "shares leave once");
     assert!(given_out[0].escrow_shares.is_empty(), "and of one kind for each node");
@@ -179,13 +179,16 @@ fn both_share_kinds_for_one_peer() {
 #[test]
 fn a_quorum_on_another_manifest() {
     let outcome = with_quorum(|quorum| quorum.manifest = hash("another manifest", &[]));
-    refused(&outcome, "another manifest than the one this node signed");
+    assert_refused(&outcome, "another manifest than the one this node signed");
 }
 
 #[test]
 fn forged_signers_in_a_quorum() {
-    refused(&with_quorum(|quorum| quorum.signatures[3].1[0] ^= 1), "node 3 is forged");
-    refused(&with_quorum(|quorum| quorum.signatures[1].1 = quorum.signatures[2].1), "forged");
+    assert_refused(&with_quorum(|quorum| quorum.signatures[3].1[0] ^= 1), "node 3 is forged");
+    assert_refused(
+        &with_quorum(|quorum| quorum.signatures[1].1 = quorum.signatures[2].1),
+        "forged",
+    );
 }
 
 /// Only tau signatures are verified and counted. A forged one beyond them has no effect, and one among them is
@@ -198,14 +201,18 @@ fn a_forged_signer_beyond_the_quorum() {
         quorum.tags[0].1[0] ^= 1;
         quorum.signatures[4].1[0] ^= 1;
     });
-    disputed(&outcome, 1, "without the wrong tags of nodes 1: the signature of node 4 is forged");
+    assert_disputed(
+        &outcome,
+        1,
+        "without the wrong tags of nodes 1: the signature of node 4 is forged",
+    );
 }
 
 #[test]
 fn duplicated_signers_in_a_quorum() {
     let words = "counted twice or out of order";
-    refused(&with_quorum(|quorum| quorum.signatures[1] = quorum.signatures[0]), words);
-    refused(&with_quorum(|quorum| quorum.signatures.swap(1, 2)), words);
+    assert_refused(&with_quorum(|quorum| quorum.signatures[1] = quorum.signatures[0]), words);
+    assert_refused(&with_quorum(|quorum| quorum.signatures.swap(1, 2)), words);
 }
 
 #[test]
@@ -217,7 +224,7 @@ fn signers_without_a_vote_in_a_quorum() {
         quorum.signatures.push((NodeIndex(4), last.1));
         vec![quorum.into()]
     });
-    refused(&outcome, "signer 4 has no vote");
+    assert_refused(&outcome, "signer 4 has no vote");
 }
 
 #[test]
@@ -226,9 +233,9 @@ fn a_quorum_with_too_few_signers_or_tags() {
         quorum.signatures.truncate(3);
         quorum.tags.truncate(2);
     });
-    refused(&too_few, "3 signatures are no quorum of 4");
-    refused(&with_quorum(|quorum| quorum.tags.truncate(2)), "other tags");
-    refused(&with_quorum(|quorum| quorum.tags[1] = quorum.tags[0]), "other tags");
+    assert_refused(&too_few, "3 signatures are no quorum of 4");
+    assert_refused(&with_quorum(|quorum| quorum.tags.truncate(2)), "other tags");
+    assert_refused(&with_quorum(|quorum| quorum.tags[1] = quorum.tags[0]), "other tags");
 }
 
 /// The aggregator cannot check tags. Signers that make theirs wrong for one node leave it
@@ -269,7 +276,7 @@ fn wrong_tags_of_colluding_signers() {
         Script { dies_before: lost, node: Some(Box::new(colluders(&[4, 6]))), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
     let words = "no quorum on the manifest without the wrong tags of nodes 4, 6: 6 signatures";
-    disputed(&outcome, 4, words);
+    assert_disputed(&outcome, 4, words);
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.evicted.is_empty() && outcome.certified.is_some(), "{outcome:?}");
 }
@@ -283,7 +290,11 @@ fn a_signature_without_its_pairwise_tag_does_not_count() {
         quorum.tags[0].1[0] ^= 1;
         quorum.tags[1].1[0] ^= 1;
     });
-    disputed(&outcome, 1, "without the wrong tags of nodes 1, 2: 3 signatures are no quorum of 4");
+    assert_disputed(
+        &outcome,
+        1,
+        "without the wrong tags of nodes 1, 2: 3 signatures are no quorum of 4",
+    );
 }
 
 /// Two manifests shown to two halves: with the one corrupt node signing both,

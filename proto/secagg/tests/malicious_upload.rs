@@ -120,7 +120,7 @@ fn out_of_turn(says: impl Fn(&Cluster, Digest) -> NodeMessage) -> (Outcome, Vec<
 fn last_is_named((outcome, vectors): (Outcome, Vec<Vec<u32>>), words: &str) {
     let why = outcome.evicted.get(&NodeIndex(5)).unwrap_or_else(|| panic!("{outcome:?}"));
     assert!(why.contains(words), "{why}");
-    let rest = NodeSet::of(6, (0..5).map(NodeIndex));
+    let rest = NodeSet::from_nodes(6, (0..5).map(NodeIndex));
     assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &rest), rest));
     assert_eq!(outcome.node_certified.len(), 5);
 }

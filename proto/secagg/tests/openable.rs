@@ -22,7 +22,7 @@ use tributary_secagg::{
 /// eight.
 fn five_missing(cluster: &Cluster) -> (NodeSet, NodeSet) {
     let peers = cluster.epochs[0].graph().peers(VICTIM);
-    let missing = NodeSet::of(16, peers.iter().take(5));
+    let missing = NodeSet::from_nodes(16, peers.iter().take(5));
     let left = NodeSet::full(16).difference(&missing);
     (missing, left)
 }
@@ -39,9 +39,9 @@ fn only_a_cohort_that_can_be_opened_is_invited() {
     assert!(fault.to_string().contains(words), "{fault}");
     // The openable subset: every member has enough share holders within it, and no other node could be added.
     let open = cluster.facts.openable(&cluster.roster, &left);
-    let graph = Graph::of(&cluster.roster.thresholds, &cluster.facts.coin);
+    let graph = Graph::new(&cluster.roster.thresholds, &cluster.facts.coin);
     assert!(open.is_subset(&left) && !open.contains(VICTIM));
-    assert_eq!(open, graph.openable(left.clone(), 8));
+    assert_eq!(open, graph.openable_subset(left.clone(), 8));
     for node in open.iter() {
         assert!(graph.holders(node).intersection(&open).len() >= 8);
     }
@@ -70,7 +70,7 @@ fn a_survivor_with_too_few_holders_ends_the_upload() {
     let dies_before = missing.iter().map(|node| (node, Kind::MaskedDone)).collect();
     let outcome = run(&mut cluster, &view, &vectors, Script { dies_before, ..Script::default() });
     let abort = outcome.aborted.unwrap();
-    let graph = Graph::of(&cluster.roster.thresholds, &cluster.facts.coin);
+    let graph = Graph::new(&cluster.roster.thresholds, &cluster.facts.coin);
     let worst = left.iter().map(|node| graph.holders(node).intersection(&left).len()).min();
     assert_eq!(abort.reason, AbortReason::TooFewShares);
     assert_eq!((usize::from(abort.have), abort.need), (worst.unwrap(), 8));
@@ -87,7 +87,8 @@ fn an_epoch_without_whom_it_would_leave_with_too_few_peers() {
     let mut missing: Option<NodeSet> = None;
     let (server, states, log) = key_agreement(&cluster.seats, &cluster.server, |node, message| {
         if let (VICTIM, NodeMessage::EpochKem(kem)) = (node, &message) {
-            missing = Some(NodeSet::of(16, kem.parcels[..5].iter().map(|parcel| parcel.to)));
+            missing =
+                Some(NodeSet::from_nodes(16, kem.parcels[..5].iter().map(|parcel| parcel.to)));
         }
         let silent = missing.as_ref().is_some_and(|missing| missing.contains(node));
         Some(message).filter(|message| message.kind() != Kind::EpochKem || !silent)
@@ -104,8 +105,8 @@ fn an_epoch_without_whom_it_would_leave_with_too_few_peers() {
         _ => None,
     });
     let coin = tributary_secagg::messages::joint_coin(&roll.unwrap(), &coins.unwrap());
-    let graph = Graph::of(&cluster.roster.thresholds, &coin);
-    let expected = graph.openable(answered.clone(), 8);
+    let graph = Graph::new(&cluster.roster.thresholds, &coin);
+    let expected = graph.openable_subset(answered.clone(), 8);
     assert!(!expected.contains(VICTIM));
     assert!(!matches!(states[&VICTIM], Keying::Failed(_)), "nobody refuses");
     let aborted = log.iter().find_map(|output| match output {
@@ -122,7 +123,7 @@ fn an_epoch_without_whom_it_would_leave_with_too_few_peers() {
     let told = sends(log).into_iter().filter(|(_, message)| {
         matches!(message, ServerMessage::Abort(abort) if abort.reason == AbortReason::NotIncluded)
     });
-    let told = NodeSet::of(16, told.map(|(node, _)| node));
+    let told = NodeSet::from_nodes(16, told.map(|(node, _)| node));
     assert_eq!(told, NodeSet::full(16).difference(&expected));
 }
 
@@ -132,7 +133,7 @@ fn an_epoch_without_a_node() {
     let cluster = Cluster::new(6, 0.1, 0.34, 4);
     let (mut server, out) = ServerEpoch::open(&cluster.server, 2, six(&[3]));
     let starts = sends(out);
-    let asked = NodeSet::of(6, starts.iter().map(|(node, _)| *node));
+    let asked = NodeSet::from_nodes(6, starts.iter().map(|(node, _)| *node));
     assert_eq!(asked, six(&[0, 1, 2, 4, 5]));
     assert_eq!(server.waiting_for(), asked);
     let ServerMessage::EpochStart(start) = &starts[0].1 else { panic!("expected a start") };
@@ -162,7 +163,7 @@ fn who_holds_up_the_uploads() {
     let cohort = NodeSet::full(6);
     let (mut server, starts) =
         ServerRound::open(&config, &cluster.facts, view.clone(), cohort.clone()).unwrap();
-    assert_eq!((server.holding_up(), server.waiting_for()), (cohort.clone(), cohort.clone()));
+    assert_eq!((server.blocking_nodes(), server.waiting_for()), (cohort.clone(), cohort.clone()));
     assert_eq!(server.upload_progress(VICTIM), None, "nobody uploads yet");
     let vectors = cluster.vectors(lanes);
     let mut nodes = BTreeMap::new();
@@ -198,7 +199,7 @@ fn who_holds_up_the_uploads() {
         }
     }
     assert_eq!(server.phase(), ServerPhase::Uploading);
-    assert_eq!((server.holding_up(), server.waiting_for()), (six(&[0, 1]), cohort));
+    assert_eq!((server.blocking_nodes(), server.waiting_for()), (six(&[0, 1]), cohort));
     assert_eq!(server.upload_progress(VICTIM), Some(0));
     assert_eq!(server.upload_progress(NodeIndex(2)), None, "it is not its turn");
     let mut upload = uploads.remove(&VICTIM).unwrap();
@@ -211,13 +212,13 @@ fn who_holds_up_the_uploads() {
         server.handle(VICTIM, message).unwrap();
     }
     assert_eq!(server.upload_progress(VICTIM), None);
-    assert_eq!(server.holding_up(), six(&[1, 2]));
+    assert_eq!(server.blocking_nodes(), six(&[1, 2]));
     assert_eq!(server.waiting_for(), six(&[1, 2, 3, 4, 5]));
     // A chunk that arrives after the vector is complete is already in the sum.
     assert!(server.handle(VICTIM, first).unwrap().is_empty());
-    assert_eq!(server.holding_up(), six(&[1, 2]));
+    assert_eq!(server.blocking_nodes(), six(&[1, 2]));
     server.drop_node(NodeIndex(1));
-    assert_eq!(server.holding_up(), six(&[2, 3]));
+    assert_eq!(server.blocking_nodes(), six(&[2, 3]));
     server.widen_uploads();
-    assert_eq!(server.holding_up(), six(&[2, 3, 4]));
+    assert_eq!(server.blocking_nodes(), six(&[2, 3, 4]));
 }

@@ -126,7 +126,7 @@ fn a_restarted_node_does_not_open_a_spent_attempt_again() {
     assert_eq!(again.last_spent(), Some((0, 0)));
     assert_eq!((again.epoch(), again.transcript()), (1, cluster.facts.transcript));
     assert_eq!(*again.members(), NodeSet::full(5));
-    assert_eq!(again.reached(), nodes(&[1, 2, 3, 4]));
+    assert_eq!(again.keyed_peers(), nodes(&[1, 2, 3, 4]));
     cluster.epochs[0] = again;
     let start = start_of(&cluster, &view, NodeSet::full(5));
     let words = "this node is past round 0 attempt 0";

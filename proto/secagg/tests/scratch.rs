@@ -42,13 +42,13 @@ fn a_dropout_leaves_the_sum_however_full_the_disk_is() {
 
 /// A medium that accepts all writes and returns corrupted bytes or an error.
 struct Damaged {
-    says_so: bool,
+    returns_error: bool,
 }
 
 impl Read for Damaged {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         into.fill(0);
-        if self.says_so { Err(io::Error::other("a bad sector")) } else { Ok(into.len()) }
+        if self.returns_error { Err(io::Error::other("a bad sector")) } else { Ok(into.len()) }
     }
 }
 
@@ -71,8 +71,10 @@ impl Seek for Damaged {
 #[test]
 fn chunks_that_do_not_come_back_end_the_attempt_and_blame_nobody() {
     for (says_so, silently) in [(false, false), (false, true), (true, false), (true, true)] {
-        let (outcome, _) =
-            with_dropout(&Scratch::new(0, move || Ok(Damaged { says_so })), silently);
+        let (outcome, _) = with_dropout(
+            &Scratch::new(0, move || Ok(Damaged { returns_error: says_so })),
+            silently,
+        );
         let abort = outcome.aborted.unwrap();
         assert_eq!(abort.reason, AbortReason::Internal);
         assert!(outcome.opened.is_none() && abort.blamed.is_empty());

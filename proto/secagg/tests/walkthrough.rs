@@ -138,12 +138,12 @@ fn five_nodes_and_one_dropout() {
         let last = outputs.into_iter().map(|output| (node, output)).collect();
         assert!(collect(&mut server, last).is_empty());
     }
-    assert_eq!(server.waiting_for(), NodeSet::of(5, [UNLUCKY]));
+    assert_eq!(server.waiting_for(), NodeSet::from_nodes(5, [UNLUCKY]));
     let manifests = server.drop_node(UNLUCKY);
 
     // R4. The aggregator fixes the survivors U. Every survivor checks them and
     // signs this one manifest; it will never sign another in this context.
-    let survivors = NodeSet::of(5, [0, 1, 2, 4].map(NodeIndex));
+    let survivors = NodeSet::from_nodes(5, [0, 1, 2, 4].map(NodeIndex));
     assert_eq!(server.survivors(), Some(&survivors));
     let acknowledgements = deliver(&mut nodes, manifests);
     let quorums = collect(&mut server, acknowledgements);

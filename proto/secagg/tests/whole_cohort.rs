@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{NodeIndex, NodeSet};
 
-use crate::common::attack::{Tap, cluster, refused};
+use crate::common::attack::{Tap, assert_refused, cluster};
 use crate::common::{Cluster, Outcome, Script, plain_sum, run, run_cohort};
 
 /// Five nodes with `u_min = 4` that insist on all five. A cheating aggregator goes on with four.
@@ -35,7 +35,7 @@ const BEFORE_THE_UPLOAD_ENDS: [Kind; 3] = [Kind::RoundCommit, Kind::Ready, Kind:
 fn an_aggregator_that_leaves_a_node_out_gets_no_share() {
     for kind in BEFORE_THE_UPLOAD_ENDS {
         let (outcome, revealed) = with_dropout(&mut strict_cluster(false), kind);
-        refused(&outcome, "the noise of this attempt needs 5");
+        assert_refused(&outcome, "the noise of this attempt needs 5");
         assert!(!revealed && outcome.opened.is_none(), "{kind}");
         assert_eq!(outcome.charged.is_empty(), kind != Kind::MaskedDone, "{kind}");
         // The same dropout opens a sum over four where the nodes tolerate it.
@@ -48,9 +48,9 @@ fn an_aggregator_that_leaves_a_node_out_gets_no_share() {
 fn a_cohort_below_the_minimum_is_refused() {
     let mut cluster = strict_cluster(false);
     let (vectors, view) = (cluster.vectors(3), cluster.view(0, 0, 3));
-    let four = NodeSet::of(5, (0..4).map(NodeIndex));
+    let four = NodeSet::from_nodes(5, (0..4).map(NodeIndex));
     let outcome = run_cohort(&mut cluster, &view, four, &vectors, Script::default());
-    refused(&outcome, "the noise of this attempt needs 5");
+    assert_refused(&outcome, "the noise of this attempt needs 5");
 }
 
 #[test]

@@ -24,13 +24,13 @@ use tributary_secagg::{
 
 /// Returns the masked vector as it was sent. Small vectors have one chunk.
 fn masked(tap: &Tap, node: u16, cluster: &Cluster, lanes: usize) -> Vec<u32> {
-    let NodeMessage::MaskedChunk(chunk) = tap.said_by(node, Kind::MaskedChunk) else { panic!() };
+    let NodeMessage::MaskedChunk(chunk) = tap.sent_by(node, Kind::MaskedChunk) else { panic!() };
     let bits = cluster.view(0, 0, 1).lane_bits;
     words(&Lanes::unpack(bits, lanes, &chunk.data).unwrap())
 }
 
 fn commit_of(tap: &Tap, node: u16) -> RoundCommit {
-    match tap.said_by(node, Kind::RoundCommit) {
+    match tap.sent_by(node, Kind::RoundCommit) {
         NodeMessage::RoundCommit(commit) => commit,
         other => panic!("unexpected {other:?}"),
     }
@@ -65,7 +65,7 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     let of_self: Vec<_> = gullible.iter().map(|node| node.self_share(VICTIM)).collect();
     // The first answer is the honest one: the same shares that the real machines gave.
     for (holder, share) in &of_self {
-        let NodeMessage::UnmaskShares(shares) = tap.said_by(holder.0, Kind::UnmaskShares) else {
+        let NodeMessage::UnmaskShares(shares) = tap.sent_by(holder.0, Kind::UnmaskShares) else {
             panic!("expected shares")
         };
         assert_eq!(shares.self_shares[0].1.0, *share);
@@ -198,7 +198,7 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     let mut outcome = run(&mut cluster, &view, &vectors, script);
     let with = held_back.unwrap();
     let mut without = with.clone();
-    restrict(&mut without, NodeSet::of(4, [1, 2, 3].map(NodeIndex)));
+    restrict(&mut without, NodeSet::from_nodes(4, [1, 2, 3].map(NodeIndex)));
     let without = without.signed_by(&cluster.aggregator);
     // Nodes 0 and 1 see the victim in the sum, 2 and 3 see it dropped.
     let of_self: Vec<_> = shares_for(&with, [0, 1], &mut outcome)
@@ -258,7 +258,7 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     let lost = Script { dies_before: dies_before.clone(), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, lost);
     let (sum, survivors) = outcome.opened.unwrap();
-    assert_eq!(survivors, NodeSet::of(4, [VICTIM]));
+    assert_eq!(survivors, NodeSet::from_nodes(4, [VICTIM]));
     assert_eq!(sum, vectors[0]);
 
     // Sound thresholds abort the attempt at the third dropout, and the last node rejects a manifest that lists it
@@ -270,7 +270,7 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     let mut sound = Cluster::new(4, 0.0, 0.25, 3);
     let (mut outcome, manifest) = stopped_at(&mut sound, Kind::SurvivorManifest);
     let ServerMessage::SurvivorManifest(mut alone) = manifest else { unreachable!() };
-    restrict(&mut alone, NodeSet::of(4, [VICTIM]));
+    restrict(&mut alone, NodeSet::from_nodes(4, [VICTIM]));
     let alone = alone.signed_by(&sound.aggregator);
     let machine = outcome.nodes.get_mut(&VICTIM).unwrap();
     blames(machine.handle(alone.into()), Party::Aggregator, "are 1 nodes, fewer than u_min = 3");

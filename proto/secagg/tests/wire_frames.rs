@@ -37,7 +37,7 @@ fn signed<M: SignedMessage>(message: M) -> M {
 }
 
 fn set() -> NodeSet {
-    NodeSet::of(MEMBERS, [0, 2, 3, 4].map(NodeIndex))
+    NodeSet::from_nodes(MEMBERS, [0, 2, 3, 4].map(NodeIndex))
 }
 
 fn keys() -> PublicKeys {
@@ -122,7 +122,7 @@ pub fn node_messages() -> Vec<NodeMessage> {
         signed(EpochDone {
             context,
             transcript: digest("transcript"),
-            without: NodeSet::of(MEMBERS, [NodeIndex(3)]),
+            without: NodeSet::from_nodes(MEMBERS, [NodeIndex(3)]),
             signature,
         })
         .into(),
@@ -131,7 +131,7 @@ pub fn node_messages() -> Vec<NodeMessage> {
         commit(None).into(),
         signed(Complaint {
             context,
-            against: NodeSet::of(MEMBERS, [NodeIndex(1), NodeIndex(4)]),
+            against: NodeSet::from_nodes(MEMBERS, [NodeIndex(1), NodeIndex(4)]),
             signature,
         })
         .into(),
@@ -179,7 +179,7 @@ pub fn server_messages() -> Vec<ServerMessage> {
             context,
             epoch: 3,
             restart: 1,
-            excluded: NodeSet::of(MEMBERS, [NodeIndex(1)]),
+            excluded: NodeSet::from_nodes(MEMBERS, [NodeIndex(1)]),
             signature,
         })
         .into(),
@@ -256,7 +256,7 @@ pub fn server_messages() -> Vec<ServerMessage> {
             reason: AbortReason::TooFewUploads,
             have: 3,
             need: 4,
-            blamed: NodeSet::of(MEMBERS, [NodeIndex(1)]),
+            blamed: NodeSet::from_nodes(MEMBERS, [NodeIndex(1)]),
             signature,
         })
         .into(),

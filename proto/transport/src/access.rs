@@ -85,7 +85,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
 
 impl Caller {
     /// Classifies a peer by its identity.
-    pub fn of(identity: &PeerIdentity) -> Self {
+    pub fn from_identity(identity: &PeerIdentity) -> Self {
         match identity {
             PeerIdentity::Anonymous => Self::Anonymous,
             PeerIdentity::Member(Member::Agency(_)) => Self::Agency,
@@ -105,7 +105,7 @@ impl Caller {
 }
 
 /// Returns the permitted callers of a method, or `None` if the method is unknown.
-pub fn allowed(path: &str) -> Option<&'static [Caller]> {
+pub fn allowed_callers(path: &str) -> Option<&'static [Caller]> {
     ACCESS.iter().find(|(known, _)| *known == path).map(|(_, callers)| *callers)
 }
 
@@ -115,17 +115,17 @@ pub fn allowed(path: &str) -> Option<&'static [Caller]> {
 /// `UNAUTHENTICATED` for a caller without a certificate where one is needed (or on a connection that
 /// this crate did not accept), `PERMISSION_DENIED` for one of another kind, or that has been revoked
 /// since it connected.
-pub fn check(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
+pub fn authorise(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
     let Some(peer) = peer else {
         return Err(Status::unauthenticated("the connection has no identity"));
     };
     // A revoked member may enrol again with a token.
     if path != ENROL {
-        peer.check_live()?;
+        peer.check_not_revoked()?;
     }
-    let caller = Caller::of(&peer.identity);
+    let caller = Caller::from_identity(&peer.identity);
     let call = path.rsplit('/').next().unwrap_or(path);
-    let Some(callers) = allowed(path) else {
+    let Some(callers) = allowed_callers(path) else {
         // Anonymous callers must not learn which methods exist.
         return Err(match caller {
             Anonymous => needs_certificate(),
@@ -138,10 +138,10 @@ pub fn check(path: &str, peer: Option<&PeerInfo>) -> Result<(), Status> {
     if caller == Anonymous {
         return Err(needs_certificate());
     }
-    let may: Vec<_> = callers.iter().map(|caller| caller.name()).collect();
+    let permitted: Vec<_> = callers.iter().map(|caller| caller.name()).collect();
     Err(Status::permission_denied(format!(
         "{call} is for {}; this certificate is {}'s, who is {}: ask an operator of the aggregator",
-        may.join(" or "),
+        permitted.join(" or "),
         peer.identity,
         caller.name()
     )))
@@ -151,11 +151,11 @@ fn needs_certificate() -> Status {
     Status::unauthenticated("this call needs a certificate: enrol this node first")
 }
 
-/// Middleware that authorises every call with [`check`] and adds the [`PeerIdentity`] to the request's extensions.
+/// Middleware that authorises every call with [`authorise`] and adds the [`PeerIdentity`] to the request's extensions.
 #[derive(Debug, Clone)]
-pub(crate) struct Gate<S>(pub(crate) S);
+pub(crate) struct AccessGate<S>(pub(crate) S);
 
-impl<S> Service<Request<Body>> for Gate<S>
+impl<S> Service<Request<Body>> for AccessGate<S>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
@@ -171,7 +171,7 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let peer = request.extensions().get::<PeerInfo>().cloned();
-        if let Err(status) = check(request.uri().path(), peer.as_ref()) {
+        if let Err(status) = authorise(request.uri().path(), peer.as_ref()) {
             if status.code() == Code::PermissionDenied {
                 let peer = peer.map(|peer| peer.identity.to_string()).unwrap_or_default();
                 tracing::warn!(%peer, "{}", status.message());
@@ -217,7 +217,7 @@ mod tests {
                 assert!(callers.contains(&Person(Operator)), "{path}");
             }
         }
-        assert_eq!(allowed("/tributary.v1.Federation/Session"), Some(&[Agency][..]));
-        assert_eq!(allowed("/tributary.v1.Control/Anything"), None);
+        assert_eq!(allowed_callers("/tributary.v1.Federation/Session"), Some(&[Agency][..]));
+        assert_eq!(allowed_callers("/tributary.v1.Control/Anything"), None);
     }
 }

@@ -21,7 +21,7 @@ use crate::pki::identity;
 use crate::pki::request::CertificateRequest;
 use crate::pki::tls;
 use crate::pki::token::{EnrolmentToken, TokenError};
-use crate::pki::verify::store;
+use crate::pki::verify::root_store;
 use crate::services::enrolment_client;
 
 /// The result of enrolment. The caller must persist it before use.
@@ -102,7 +102,7 @@ pub async fn enrol_with_request(
     token.check_expiry(SystemTime::now())?;
     let channel = connect_for_enrolment(endpoint, token.ca_fingerprint(), options).await?;
     let csr = Some(request.request_der.clone());
-    let reply = ask(channel, token, csr, signing_key, software_version).await?;
+    let reply = request_enrolment(channel, token, csr, signing_key, software_version).await?;
     let Some(chain_pem) = reply.certificate_chain_pem.clone() else {
         return Err(EnrolError::Unacceptable("there is no certificate"));
     };
@@ -121,7 +121,7 @@ pub async fn enrol_with_request(
 ///
 /// # Errors
 /// Any [`EnrolError`].
-pub async fn enrol_with(
+pub async fn enrol_with_own_certificate(
     endpoint: &str,
     token: &EnrolmentToken,
     own: OwnCertificate,
@@ -132,7 +132,8 @@ pub async fn enrol_with(
     token.check_expiry(SystemTime::now())?;
     let (ca, OwnCertificate { chain_pem, key_pem }) = (token.ca_fingerprint(), own);
     let channel = connect_for_enrolment_with(endpoint, ca, (&chain_pem, &key_pem), options).await?;
-    let reply = ask(channel, token, None, Some(signing_key), software_version).await?;
+    let reply =
+        request_enrolment(channel, token, None, Some(signing_key), software_version).await?;
     Ok(Enrolment {
         credentials: NodeCredentials { ca_pem: reply.ca_pem, chain_pem, key_pem },
         aggregator_signing_key: reply.aggregator_signing_key,
@@ -141,7 +142,7 @@ pub async fn enrol_with(
 }
 
 /// Sends the enrolment request and validates the parts of the reply other than the certificate.
-async fn ask(
+async fn request_enrolment(
     channel: Channel,
     token: &EnrolmentToken,
     certificate_request: Option<Vec<u8>>,
@@ -158,7 +159,7 @@ async fn ask(
     let reply = enrolment_client(channel)
         .enrol(tributary_wire::v1::EnrolRequest::from(message))
         .await
-        .map_err(|status| match TransportError::behind(&status) {
+        .map_err(|status| match TransportError::find_in_chain(&status) {
             Some(error) => EnrolError::Transport(error),
             None => EnrolError::Refused { reason: Text::clipped(status.message()).into_string() },
         })?;
@@ -167,7 +168,7 @@ async fn ask(
     let authorities = certificate::from_pem(&reply.ca_pem)
         .map_err(|_| unacceptable("the authority cannot be read"))?;
     // The reply may list further CAs during a rotation. They are trusted because this CA authenticated the connection.
-    if !authorities.iter().any(|ca| Fingerprint::of(ca) == token.ca_fingerprint()) {
+    if !authorities.iter().any(|ca| Fingerprint::from_der(ca) == token.ca_fingerprint()) {
         return Err(unacceptable("the authority is not the one that the token names"));
     }
     if authorities.len() > MAX_AUTHORITIES {
@@ -195,13 +196,13 @@ pub(crate) fn check_chain(
     if key != request.public_key_der {
         return Err("the certificate is for another key");
     }
-    let named = identity::member_of(leaf, &options.trust_domain)
+    let named = identity::member_from_certificate(leaf, &options.trust_domain)
         .map_err(|_| "the certificate names no member of this federation")?;
     if named != *member {
         return Err("the certificate is for another member");
     }
     let authorities = certificate::from_pem(ca_pem).map_err(|_| "the authority cannot be read")?;
-    let roots = store(authorities).map_err(|_| "the authority cannot be used")?;
+    let roots = root_store(authorities).map_err(|_| "the authority cannot be used")?;
     WebPkiClientVerifier::builder_with_provider(roots, tls::provider())
         .build()
         .map_err(|_| "the authority cannot be used")?

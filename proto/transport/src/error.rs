@@ -71,13 +71,13 @@ pub enum TransportError {
     /// The server's certificate has expired.
     #[error(
         "{endpoint}: the server's certificate expired at {}; it must be renewed, or this machine's \
-         clock is wrong: check the clock", when(*not_after)
+         clock is wrong: check the clock", format_time(*not_after)
     )]
     ServerCertificateExpired { endpoint: String, not_after: Option<SystemTime> },
     /// The server's certificate is not valid yet.
     #[error(
         "{endpoint}: the server's certificate is valid only from {}; this machine's clock is \
-         probably wrong: check the clock", when(*not_before)
+         probably wrong: check the clock", format_time(*not_before)
     )]
     ServerCertificateNotYetValid { endpoint: String, not_before: Option<SystemTime> },
     /// The server's certificate belongs to the federation, but not to the aggregator.
@@ -86,7 +86,7 @@ pub enum TransportError {
     /// The server says that our certificate has expired.
     #[error(
         "{endpoint}: the aggregator refused our certificate as expired (it ends at {}); renew it, \
-         and check the clock of both machines", when(*not_after)
+         and check the clock of both machines", format_time(*not_after)
     )]
     OwnCertificateExpired { endpoint: String, not_after: Option<SystemTime> },
     /// The server does not know the authority of our certificate.
@@ -127,7 +127,7 @@ pub enum TransportError {
 impl TransportError {
     /// Finds a transport error in the source chain of another error, such as a [`tonic::Status`]. A channel reconnects
     /// automatically, so later connection failures surface only in this way.
-    pub fn behind(error: &(dyn Error + 'static)) -> Option<Self> {
+    pub fn find_in_chain(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut next = Some(error);
         while let Some(error) = next {
             if let Some(found) = error.downcast_ref::<Self>() {
@@ -157,8 +157,8 @@ impl TransportError {
     }
 
     /// Combines the errors of several attempts. A permanent error takes precedence, because it is the most informative.
-    pub(crate) fn of_all(errors: Vec<Self>) -> Self {
-        let lasting = errors.iter().find(|error| !error.is_transient());
+    pub(crate) fn from_attempts(errors: Vec<Self>) -> Self {
+        let permanent = errors.iter().find(|error| !error.is_transient());
         let mut each = Vec::new();
         for error in &errors {
             match error {
@@ -169,7 +169,7 @@ impl TransportError {
         each.sort();
         each.dedup();
         let only = errors.first().filter(|_| each.len() == 1);
-        lasting.or(only).cloned().unwrap_or(Self::NoAddress { each })
+        permanent.or(only).cloned().unwrap_or(Self::NoAddress { each })
     }
 
     /// Classifies a failed TCP connection.
@@ -278,7 +278,7 @@ impl Step {
     }
 }
 
-fn when(time: Option<SystemTime>) -> String {
+fn format_time(time: Option<SystemTime>) -> String {
     time.map_or_else(|| "an unknown time".into(), utc)
 }
 
@@ -318,7 +318,7 @@ mod tests {
     fn the_error_is_found_behind_others() {
         let inner = TransportError::Closed { endpoint: "a:1".into() };
         let outer = io::Error::other(io::Error::other(inner.clone()));
-        assert_eq!(TransportError::behind(&outer), Some(inner));
-        assert_eq!(TransportError::behind(&io::Error::other("x")), None);
+        assert_eq!(TransportError::find_in_chain(&outer), Some(inner));
+        assert_eq!(TransportError::find_in_chain(&io::Error::other("x")), None);
     }
 }

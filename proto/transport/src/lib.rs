@@ -23,9 +23,11 @@ pub use client::backoff::Backoff;
 pub use client::liveness::Liveness;
 pub use client::proxy::{Proxy, ProxyError};
 pub use client::{ClientOptions, connect, connect_for_enrolment};
-pub use enrol::{EnrolError, Enrolment, OwnCertificate, enrol, enrol_with, enrol_with_request};
+pub use enrol::{
+    EnrolError, Enrolment, OwnCertificate, enrol, enrol_with_own_certificate, enrol_with_request,
+};
 pub use error::{Step, TransportError};
-pub use peer::{PeerIdentity, PeerInfo, remote_of, require_agency, require_member};
+pub use peer::{PeerIdentity, PeerInfo, remote_address, require_agency, require_member};
 pub use pki::ca::{CaError, CertificateAuthority};
 pub use pki::certificate::Fingerprint;
 pub use pki::credentials::{CredentialsError, NodeCredentials, ServerCredentials};
@@ -37,7 +39,7 @@ pub use pki::request::CertificateRequest;
 pub use pki::revocation::{PeerCertificate, RevocationList, RevocationSet, Revocations};
 pub use pki::tls::install_provider;
 pub use pki::token::{EnrolmentToken, TokenError};
-pub use relay::{Relay, Relayed};
+pub use relay::{Relay, RelayedSession};
 pub use renew::RenewError;
 pub use server::log_throttle::LogThrottle;
 pub use server::serve::serve;

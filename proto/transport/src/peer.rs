@@ -45,7 +45,7 @@ impl PeerInfo {
     ///
     /// # Errors
     /// `PERMISSION_DENIED`.
-    pub(crate) fn check_live(&self) -> Result<(), Status> {
+    pub(crate) fn check_not_revoked(&self) -> Result<(), Status> {
         let (PeerIdentity::Member(member), Some(certificate)) = (&self.identity, &self.certificate)
         else {
             return Ok(());
@@ -66,7 +66,7 @@ pub fn require_member<T>(request: &Request<T>) -> Result<(Member, PeerCertificat
     let Some(peer) = request.extensions().get::<PeerInfo>() else {
         return Err(Status::unauthenticated("the connection has no identity"));
     };
-    peer.check_live()?;
+    peer.check_not_revoked()?;
     match (&peer.identity, &peer.certificate) {
         (PeerIdentity::Member(member), Some(certificate)) => {
             Ok((member.clone(), certificate.clone()))
@@ -76,7 +76,7 @@ pub fn require_member<T>(request: &Request<T>) -> Result<(Member, PeerCertificat
 }
 
 /// Returns the peer's address for display, or `None` on a connection that this crate did not accept.
-pub fn remote_of<T>(request: &Request<T>) -> Option<SocketAddr> {
+pub fn remote_address<T>(request: &Request<T>) -> Option<SocketAddr> {
     request.extensions().get::<PeerInfo>().map(|peer| peer.remote)
 }
 

@@ -36,27 +36,27 @@ use crate::services::federation_client;
 use crate::sessions::{Federation, FederationServer};
 
 /// The name in every process's certificate.
-const NAME: &str = "relay.tributary.invalid";
+const SERVER_NAME: &str = "relay.tributary.invalid";
 
 /// Headers that carry the session's agency and the node's address.
-const AGENCY: &str = "tributary-agency";
-const ADDRESS: &str = "tributary-address";
+const AGENCY_HEADER: &str = "tributary-agency";
+const ADDRESS_HEADER: &str = "tributary-address";
 
 /// The PKCS#8 prefix that precedes the seed of an Ed25519 key (RFC 8410, section 7).
-const BEFORE_SEED: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
 /// Timeout for connecting, including the TLS handshake. It is short because the processes are close to each other.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval between keep-alive pings, and the timeout for a reply.
-const PING: Duration = Duration::from_secs(20);
+const PING_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Maximum number of concurrent handshakes.
-const HANDSHAKES: usize = 256;
+const MAX_HANDSHAKES: usize = 256;
 
 /// The origin of a forwarded session, available in its request's extensions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Relayed {
+pub struct RelayedSession {
     /// The agency, whose certificate the forwarding process verified.
     pub agency: AgencyName,
     /// The node's remote address.
@@ -81,8 +81,9 @@ impl Relay {
 
     /// Takes sessions from other processes, for as long as it is polled.
     pub async fn serve(self, listener: TcpListener, federation: impl Federation) {
-        let (federation, places) = (Arc::new(federation), Arc::new(Semaphore::new(HANDSHAKES)));
-        while let Ok(place) = places.clone().acquire_owned().await {
+        let (federation, permits) =
+            (Arc::new(federation), Arc::new(Semaphore::new(MAX_HANDSHAKES)));
+        while let Ok(permit) = permits.clone().acquire_owned().await {
             let Ok((socket, from)) = listener.accept().await else {
                 // This usually means that file descriptors are exhausted.
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -92,13 +93,16 @@ impl Relay {
             let handshake = TlsAcceptor::from(self.server.clone()).accept(socket);
             let service = FederationServer(federation.clone());
             tokio::spawn(async move {
-                let Ok(Ok(stream)) = timeout(PATIENCE, handshake).await else {
+                let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, handshake).await else {
                     return tracing::debug!(%from, "not a process of this aggregator");
                 };
-                drop(place);
-                let call = move |request| service.clone().oneshot(named(request));
+                drop(permit);
+                let call = move |request| service.clone().oneshot(attach_origin(request));
                 let mut server = http2::Builder::new(TokioExecutor::new());
-                server.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PING);
+                server
+                    .timer(TokioTimer::new())
+                    .keep_alive_interval(PING_INTERVAL)
+                    .keep_alive_timeout(PING_INTERVAL);
                 let service = hyper::service::service_fn(call);
                 // A broken connection ends its session, which reports the error.
                 let _ = server.serve_connection(TokioIo::new(stream), service).await;
@@ -111,13 +115,13 @@ impl Relay {
     ///
     /// # Errors
     /// `UNAVAILABLE` if that process does not answer, and its own refusal.
-    pub async fn pass_on(
+    pub async fn forward_session(
         &self,
         to: &str,
-        session: &Relayed,
+        session: &RelayedSession,
         frames: impl Stream<Item = NodeFrame> + Send + 'static,
     ) -> Result<Streaming<ServerFrame>, Status> {
-        let away = |error: &dyn std::fmt::Debug| {
+        let unavailable = |error: &dyn std::fmt::Debug| {
             tracing::warn!(process = %to, ?error, "cannot forward a session");
             Status::unavailable("the process that has this agency's jobs does not answer yet")
         };
@@ -127,16 +131,20 @@ impl Relay {
             async move {
                 let socket = TcpStream::connect(target).await?;
                 socket.set_nodelay(true)?;
-                let name = ServerName::try_from(NAME).map_err(std::io::Error::other)?;
+                let name = ServerName::try_from(SERVER_NAME).map_err(std::io::Error::other)?;
                 tls.connect(name, socket).await.map(TokioIo::new)
             }
         });
-        let endpoint = Endpoint::from_static("http://relay").connect_timeout(PATIENCE);
-        let endpoint = endpoint.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
-        let channel = endpoint.connect_with_connector(connect).await.map_err(|e| away(&e))?;
+        let endpoint = Endpoint::from_static("http://relay").connect_timeout(CONNECT_TIMEOUT);
+        let endpoint =
+            endpoint.http2_keep_alive_interval(PING_INTERVAL).keep_alive_timeout(PING_INTERVAL);
+        let channel =
+            endpoint.connect_with_connector(connect).await.map_err(|e| unavailable(&e))?;
         let mut request = Request::new(frames);
-        for (header, text) in [(AGENCY, session.agency.as_str()), (ADDRESS, &session.address)] {
-            request.metadata_mut().insert(header, text.parse().map_err(|e| away(&e))?);
+        for (header, text) in
+            [(AGENCY_HEADER, session.agency.as_str()), (ADDRESS_HEADER, &session.address)]
+        {
+            request.metadata_mut().insert(header, text.parse().map_err(|e| unavailable(&e))?);
         }
         Ok(federation_client(channel).session(request).await?.into_inner())
     }
@@ -145,16 +153,16 @@ impl Relay {
         let mut seed = Zeroizing::new([0; 32]);
         let key = hkdf::Salt::new(hkdf::HKDF_SHA256, b"tributary relay").extract(secret);
         key.expand(&[b"authority"], hkdf::HKDF_SHA256)?.fill(&mut *seed)?;
-        let document = Zeroizing::new([BEFORE_SEED, &*seed].concat());
+        let document = Zeroizing::new([PKCS8_PREFIX, &*seed].concat());
         let key = Zeroizing::new(KeyPair::try_from(&PrivatePkcs8KeyDer::from(&document[..]))?);
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        let roots = verify::store(vec![authority.self_signed(&*key)?.der().clone()])?;
+        let roots = verify::root_store(vec![authority.self_signed(&*key)?.der().clone()])?;
 
         let own = Zeroizing::new(KeyPair::generate()?);
         let issuer = Issuer::from_params(&authority, &*key);
-        let mut leaf = CertificateParams::new([NAME.to_owned()])?;
-        leaf.distinguished_name.push(rcgen::DnType::CommonName, NAME);
+        let mut leaf = CertificateParams::new([SERVER_NAME.to_owned()])?;
+        leaf.distinguished_name.push(rcgen::DnType::CommonName, SERVER_NAME);
         let chain = vec![leaf.signed_by(&*own, &issuer)?.der().clone()];
         let own = || PrivatePkcs8KeyDer::from(own.serialize_der()).into();
 
@@ -173,12 +181,12 @@ impl Relay {
 
 /// Adds the session's origin from the headers to the extensions. A request without these headers has no identity and is
 /// later rejected.
-fn named(request: http::Request<Incoming>) -> http::Request<Body> {
+fn attach_origin(request: http::Request<Incoming>) -> http::Request<Body> {
     let mut request = request.map(Body::new);
     let header = |name: &str| request.headers().get(name)?.to_str().ok();
-    let agency = header(AGENCY).and_then(|name| name.parse().ok());
-    if let Some((agency, address)) = agency.zip(header(ADDRESS).map(str::to_owned)) {
-        request.extensions_mut().insert(Relayed { agency, address });
+    let agency = header(AGENCY_HEADER).and_then(|name| name.parse().ok());
+    if let Some((agency, address)) = agency.zip(header(ADDRESS_HEADER).map(str::to_owned)) {
+        request.extensions_mut().insert(RelayedSession { agency, address });
     }
     request
 }
@@ -199,7 +207,7 @@ mod tests {
         type Frames = tokio_stream::Once<Result<ServerFrame, Status>>;
 
         async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
-            let Relayed { agency, address } = request.extensions().get().cloned().unwrap();
+            let RelayedSession { agency, address } = request.extensions().get().cloned().unwrap();
             request.into_inner().message().await?.unwrap();
             let text = Text::clipped(format!("{agency} at {address}"));
             Ok(tokio_stream::once(Ok(ToNode::Idle { text }.into())))
@@ -211,9 +219,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let to = listener.local_addr().unwrap().to_string();
         tokio::spawn(Relay::new(b"ours").unwrap().serve(listener, Echo));
-        let session = Relayed { agency: "nih".parse().unwrap(), address: "10.0.0.7:5".into() };
+        let session =
+            RelayedSession { agency: "nih".parse().unwrap(), address: "10.0.0.7:5".into() };
         let pass = async |relay: Relay| {
-            relay.pass_on(&to, &session, tokio_stream::once(FromNode::Heartbeat.into())).await
+            relay
+                .forward_session(&to, &session, tokio_stream::once(FromNode::Heartbeat.into()))
+                .await
         };
         let mut frames = pass(Relay::new(b"ours").unwrap()).await.unwrap();
         let expected = ToNode::Idle { text: Text::clipped("nih at 10.0.0.7:5") };

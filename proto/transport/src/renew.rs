@@ -50,7 +50,7 @@ pub enum RenewError {
 
 /// The aggregator's report on a member's current credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refreshed {
+pub struct CredentialStatus {
     /// The CAs to trust from now on, as PEM, if they have changed.
     pub ca_pem: Option<String>,
     /// The certificate should be renewed now, whatever its age.
@@ -68,7 +68,7 @@ pub async fn renew(
 ) -> Result<NodeCredentials, RenewError> {
     let member = current.member(&options.trust_domain)?;
     let request = CertificateRequest::generate()?;
-    let reply = ask(channel, current, Some(request.request_der.clone())).await?;
+    let reply = request_renewal(channel, current, Some(request.request_der.clone())).await?;
     let Some(chain_pem) = reply.certificate_chain_pem else {
         return Err(RenewError::Unacceptable("there is no certificate"));
     };
@@ -81,13 +81,16 @@ pub async fn renew(
 ///
 /// # Errors
 /// Any [`RenewError`].
-pub async fn refresh(channel: Channel, current: &NodeCredentials) -> Result<Refreshed, RenewError> {
-    let reply = ask(channel, current, None).await?;
+pub async fn refresh(
+    channel: Channel,
+    current: &NodeCredentials,
+) -> Result<CredentialStatus, RenewError> {
+    let reply = request_renewal(channel, current, None).await?;
     let same = authority_fingerprints(&reply.ca_pem)? == current.authorities()?;
-    Ok(Refreshed { ca_pem: (!same).then_some(reply.ca_pem), renew_now: reply.renew_now })
+    Ok(CredentialStatus { ca_pem: (!same).then_some(reply.ca_pem), renew_now: reply.renew_now })
 }
 
-async fn ask(
+async fn request_renewal(
     channel: Channel,
     current: &NodeCredentials,
     certificate_request: Option<Vec<u8>>,
@@ -98,11 +101,11 @@ async fn ask(
         trusted_authorities: trusted.iter().map(|fingerprint| fingerprint.0).collect(),
     };
     let mut client = membership_client(channel);
-    let asked = client.renew(tributary_wire::v1::RenewRequest::from(message));
-    let reply = tokio::time::timeout(PATIENCE, asked)
+    let call = client.renew(tributary_wire::v1::RenewRequest::from(message));
+    let reply = tokio::time::timeout(PATIENCE, call)
         .await
         .map_err(|_| RenewError::TimedOut)?
-        .map_err(|status| match TransportError::behind(&status) {
+        .map_err(|status| match TransportError::find_in_chain(&status) {
             Some(error) => RenewError::Transport(error),
             None => RenewError::Refused { reason: Text::clipped(status.message()).into_string() },
         })?;

@@ -71,7 +71,7 @@ pub async fn fetch(channel: Channel) -> Result<Roster, RosterError> {
     let reply = tokio::time::timeout(TIMEOUT, client.show_roster(v1::RosterRequest {}))
         .await
         .map_err(|_| RosterError::TimedOut)?
-        .map_err(|status| match TransportError::behind(&status) {
+        .map_err(|status| match TransportError::find_in_chain(&status) {
             Some(error) => RosterError::Transport(error),
             None if status.code() == Code::Unimplemented => RosterError::Unsupported,
             None => RosterError::Refused(Text::clipped(status.message())),

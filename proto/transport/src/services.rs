@@ -49,9 +49,9 @@ pub fn with_control(routes: Routes, membership: impl Membership, control: impl C
 /// caller's identity into the request's extensions.
 pub fn control_server<I: Interceptor>(
     control: impl Control,
-    name: I,
+    interceptor: I,
 ) -> InterceptedService<ControlServer<impl Control>, I> {
-    InterceptedService::new(limited!(ControlServer::new(control)), name)
+    InterceptedService::new(limited!(ControlServer::new(control)), interceptor)
 }
 
 /// A client of the membership service with the federation's message limit.
@@ -63,9 +63,10 @@ pub fn membership_client(channel: Channel) -> MembershipClient<Channel> {
 /// request's metadata.
 pub fn control_client<I: Interceptor>(
     channel: Channel,
-    name: I,
+    interceptor: I,
 ) -> ControlClient<InterceptedService<Channel, I>> {
-    ControlClient::with_interceptor(channel, name).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    ControlClient::with_interceptor(channel, interceptor)
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 /// A client of the enrolment service with the federation's message limit.

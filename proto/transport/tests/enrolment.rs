@@ -50,7 +50,7 @@ async fn pinning_the_leaf_is_not_enough() {
     let ca = authority();
     let credentials = ca.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     let leaf = pki::certificate::leaf_from_pem(&credentials.chain_pem).unwrap();
-    let pin = Fingerprint::of(&leaf);
+    let pin = Fingerprint::from_der(&leaf);
     let world = World::with_credentials(ca, credentials, short()).await;
     let error = connect_for_enrolment(&world.endpoint, pin, &ClientOptions::default()).await;
     assert!(matches!(error, Err(TransportError::WrongFingerprint { .. })));

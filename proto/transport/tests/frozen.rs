@@ -25,7 +25,7 @@ const SILENCE: Duration = Duration::from_millis(1200);
 
 /// A TCP forwarder to the server, which can freeze or throttle connections.
 #[derive(Default)]
-struct Way {
+struct Forwarder {
     connections: AtomicUsize,
     /// Number of initial connections that forward nothing.
     frozen: AtomicUsize,
@@ -33,7 +33,7 @@ struct Way {
     is_slow: AtomicBool,
 }
 
-impl Way {
+impl Forwarder {
     async fn to(world: &World) -> (Arc<Self>, SocketAddr) {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let (way, address) = (Arc::new(Self::default()), listener.local_addr().unwrap());
@@ -128,7 +128,8 @@ async fn an_error_names_every_address_unless_one_of_them_knows_better() {
 #[tokio::test]
 async fn after_a_silence_the_other_address_comes_first() {
     let world = World::start().await;
-    let ((first, one), (second, other)) = (Way::to(&world).await, Way::to(&world).await);
+    let ((first, one), (second, other)) =
+        (Forwarder::to(&world).await, Forwarder::to(&world).await);
     let (endpoint, options) = (format!("https://{one},https://{other}"), options());
     second.frozen.store(usize::MAX, SeqCst);
     let (_to_server, mut answers) = session(&world, &endpoint, &options).await;
@@ -145,7 +146,7 @@ async fn after_a_silence_the_other_address_comes_first() {
 #[tokio::test]
 async fn a_balancer_that_leads_to_the_frozen_process_again_is_asked_once_more() {
     let world = World::start().await;
-    let (way, address) = Way::to(&world).await;
+    let (way, address) = Forwarder::to(&world).await;
     let (endpoint, options) = (format!("https://{address}"), options());
     let (to_server, mut answers) = session(&world, &endpoint, &options).await;
     way.frozen.store(2, SeqCst);
@@ -159,7 +160,7 @@ async fn a_balancer_that_leads_to_the_frozen_process_again_is_asked_once_more() 
 #[tokio::test]
 async fn an_upload_that_takes_longer_than_any_silence_is_not_cut_off() {
     let world = World::start().await;
-    let (way, address) = Way::to(&world).await;
+    let (way, address) = Forwarder::to(&world).await;
     let (to_server, mut answers) = session(&world, &format!("https://{address}"), &options()).await;
     way.is_slow.store(true, SeqCst);
     // At least 3 s, in which no ping gets through.

@@ -87,7 +87,7 @@ async fn a_new_authority_is_learnt_from_one_that_is_trusted() {
     let options = ClientOptions::default();
     let connected = async || connect(&world.endpoint, &old, &options).await.unwrap();
     let same = renew::refresh(connected().await, &old).await.unwrap();
-    assert_eq!(same, renew::Refreshed { ca_pem: None, renew_now: false });
+    assert_eq!(same, renew::CredentialStatus { ca_pem: None, renew_now: false });
     let next = authority().certificate_pem().to_owned();
     *world.renewing.lock().unwrap() = Some(Box::new(move |ca, _, reply| {
         reply.ca_pem = format!("{}{next}", ca.certificate_pem());

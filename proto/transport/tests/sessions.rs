@@ -96,7 +96,7 @@ async fn a_channel_that_cannot_reconnect_says_why() {
     let reason = timeout(SOON, async {
         loop {
             let status = Session::open(channel.clone()).await.err().expect("let in again");
-            if let Some(error) = TransportError::behind(&status) {
+            if let Some(error) = TransportError::find_in_chain(&status) {
                 break error;
             }
         }
@@ -204,7 +204,7 @@ async fn every_connection_is_a_full_handshake_with_tls_1_3() {
     let world = World::start().await;
     // A client that would resume if it were offered anything to resume with.
     let mut config =
-        pki::tls::enrolling_node(world.ca.fingerprint(), &TrustDomain::default()).unwrap();
+        pki::tls::enrolment_config(world.ca.fingerprint(), &TrustDomain::default()).unwrap();
     config.resumption = rustls::client::Resumption::in_memory_sessions(8);
     config.enable_early_data = true;
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));

@@ -5,7 +5,6 @@
 //! certificates as opaque bytes. Parse once here ([`session::FromNode`], [`session::ToNode`], [`enrolment`],
 //! [`renewal`], [`control`]); past this crate an invalid value cannot exist.
 
-mod bytes_of_frames;
 pub mod control;
 mod convert;
 pub mod enrolment;
@@ -18,6 +17,7 @@ pub mod renewal;
 pub mod roster;
 pub mod session;
 pub mod text;
+mod zero_copy;
 
 pub use error::WireError;
 pub use members::{Member, Role};

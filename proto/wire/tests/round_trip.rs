@@ -50,7 +50,8 @@ fn hello() -> impl Strategy<Value = Hello> {
                     signature: [3; 64],
                 })
                 .collect(),
-            book: (version % 5 == 0).then_some(BookMark { entries: version.into(), mark: [1; 32] }),
+            ledger: (version % 5 == 0)
+                .then_some(LedgerMark { entries: version.into(), mark: [1; 32] }),
             protocol_version: version,
             software_version,
             datasets: datasets
@@ -87,7 +88,7 @@ fn job_reply() -> impl Strategy<Value = JobReply> {
     (any::<[u8; 32]>(), prop_oneof![Just(JobAnswer::Accepted), refused], source).prop_map(
         |(job, answer, source)| {
             let source = source.filter(|_| answer == JobAnswer::Accepted);
-            let source = source.map(|text| Signed { text, signature: [2; 64] });
+            let source = source.map(|text| SignedJson { text, signature: [2; 64] });
             JobReply { job, answer, source }
         },
     )
@@ -113,7 +114,7 @@ fn from_node() -> impl Strategy<Value = FromNode> {
             any::<[u8; 32]>().prop_map(FromNode::Computing),
             vec(any::<u8>(), 1..64).prop_map(FromNode::Limits),
         ],
-        book_mark().prop_map(FromNode::Book),
+        ledger_mark().prop_map(FromNode::Ledger),
         (dataset_name(), some_bytes(), vec(any::<u8>(), 64)).prop_map(
             |(dataset, card, signature)| {
                 let signature = signature.try_into().unwrap();
@@ -139,8 +140,8 @@ fn requester() -> impl Strategy<Value = Requester> {
     (text(), vec(details, 0..3)).prop_map(|(member, details)| Requester { member, details })
 }
 
-fn book_mark() -> impl Strategy<Value = BookMark> {
-    (any::<u64>(), any::<[u8; 32]>()).prop_map(|(entries, mark)| BookMark { entries, mark })
+fn ledger_mark() -> impl Strategy<Value = LedgerMark> {
+    (any::<u64>(), any::<[u8; 32]>()).prop_map(|(entries, mark)| LedgerMark { entries, mark })
 }
 
 fn state_chunk() -> impl Strategy<Value = StateChunk> {
@@ -205,7 +206,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
             }
         ),
         welcome.prop_map(ToNode::Welcome),
-        proptest::option::of(book_mark()).prop_map(ToNode::KnownBook),
+        proptest::option::of(ledger_mark()).prop_map(ToNode::KnownLedger),
         refused.prop_map(ToNode::Refused),
         offer.prop_map(ToNode::JobOffer),
         secagg().prop_map(ToNode::Secagg),
@@ -385,7 +386,7 @@ fn what_people_ask_round_trips_and_its_bounds_hold() {
     let north = control::Revoke::Member { member: "north".parse().unwrap(), keep_jobs: true };
     assert_eq!(revoke("north", ""), Ok(north));
     let revoked = v1::RevokeReply { certificates: 2, notes: vec!["job toy-1 has ended".into()] };
-    let parsed = control::Revoked::try_from(revoked.clone()).unwrap();
+    let parsed = control::RevocationReply::try_from(revoked.clone()).unwrap();
     assert_eq!(v1::RevokeReply::from(parsed), revoked);
     let serial = control::Serial::new("7F:00").unwrap();
     assert_eq!(revoke("", "7f00"), Ok(control::Revoke::Certificate(serial)));
@@ -408,19 +409,19 @@ fn what_people_ask_round_trips_and_its_bounds_hold() {
 #[test]
 fn the_catalogue_round_trips_and_its_bounds_hold() {
     for wanted in [
-        control::Wanted::Words(Text::default()),
-        control::Wanted::Words(Text::clipped("delay airports")),
-        control::Wanted::dataset("nih/flights").unwrap(),
+        control::CatalogueSearch::Words(Text::default()),
+        control::CatalogueSearch::Words(Text::clipped("delay airports")),
+        control::CatalogueSearch::parse_dataset("nih/flights").unwrap(),
     ] {
         let wire = v1::CatalogueRequest::from(wanted.clone());
-        assert_eq!(control::Wanted::try_from(wire), Ok(wanted));
+        assert_eq!(control::CatalogueSearch::try_from(wire), Ok(wanted));
     }
     let long = "x".repeat(257);
     for (words, dataset) in
         [("", "nih"), ("", "nih/a/b"), ("x", "nih/a"), ("a\nb", ""), (long.as_str(), "")]
     {
         let wrong = v1::CatalogueRequest { words: words.into(), dataset: dataset.into() };
-        assert!(control::Wanted::try_from(wrong).is_err(), "{words} {dataset}");
+        assert!(control::CatalogueSearch::try_from(wrong).is_err(), "{words} {dataset}");
     }
     let entry = control::CatalogueEntry {
         agency: "nih".parse().unwrap(),
@@ -481,7 +482,7 @@ fn open_settings_travel_beside_the_settled_job() {
     for chose_defaults in [false, true] {
         let reply =
             v1::SubmitJobReply { job: "toy-1".into(), chose_defaults, ..Default::default() };
-        let read = control::Submitted::try_from(reply.clone()).unwrap();
+        let read = control::SubmissionReply::try_from(reply.clone()).unwrap();
         assert_eq!(read.default_notes, chose_defaults.then(Vec::new));
         assert_eq!(v1::SubmitJobReply::from(read), reply);
     }

@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use tributary_model_files::export::read_described;
+use tributary_model_files::export::read_with_description;
 use tributary_training::Evaluation;
-use tributary_training::scoring::amounts::Errors;
+use tributary_training::scoring::amounts::RegressionErrors;
 
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
@@ -19,7 +19,7 @@ use tributary_federation::evidence::RunDir;
 ///
 /// # Errors
 /// If no agency's model is present, or a model belongs to another job or agency.
-pub fn models(
+pub fn load_models(
     run: &RunDir,
     replayed: &Replay,
 ) -> Result<BTreeMap<String, Vec<f32>>, SimulationError> {
@@ -32,15 +32,17 @@ pub fn models(
             continue;
         }
         let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
-        let (description, whole) = read_described(&path).map_err(|e| refuse(e.to_string()))?;
+        let (description, whole) =
+            read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
         if description.job != Some(job.hash().to_string())
             || description.agency.as_ref() != Some(agency)
         {
             return Err(refuse(format!("is not the model of {agency} in this job")));
         }
-        let own = personal.part(&whole).map(|(_, own)| own);
+        let own = personal.split(&whole).map(|(_, own)| own);
         let whole = own.and_then(|own| personal.join(state.released(), &own));
-        let whole = whole.ok_or_else(|| refuse("has different tensors from the job's model".into()))?;
+        let whole =
+            whole.ok_or_else(|| refuse("has different tensors from the job's model".into()))?;
         found.insert(agency.clone(), whole);
     }
     if found.is_empty() {
@@ -55,10 +57,10 @@ pub fn models(
 }
 
 /// Averages the evaluations of several models, weighted by their record counts.
-pub fn together(each: &[Evaluation]) -> Evaluation {
-    let records: usize = each.iter().map(|one| one.records).sum();
+pub fn average_evaluations(evaluations: &[Evaluation]) -> Evaluation {
+    let records: usize = evaluations.iter().map(|one| one.records).sum();
     let mean = |value: fn(&Evaluation) -> Option<f64>| {
-        let weighted = each.iter().map(|one| Some(value(one)? * one.records as f64));
+        let weighted = evaluations.iter().map(|one| Some(value(one)? * one.records as f64));
         weighted.sum::<Option<f64>>().map(|sum| sum / records as f64)
     };
     Evaluation {
@@ -66,7 +68,7 @@ pub fn together(each: &[Evaluation]) -> Evaluation {
         auc: mean(|one| one.auc),
         accuracy: mean(|one| one.accuracy),
         log_loss: mean(|one| one.log_loss),
-        errors: mean(|one| Some(one.errors?.absolute)).map(|absolute| Errors {
+        errors: mean(|one| Some(one.errors?.absolute)).map(|absolute| RegressionErrors {
             absolute,
             explained: mean(|one| one.errors?.explained),
             constant_loss: mean(|one| Some(one.errors?.constant_loss)).unwrap_or(f64::NAN),
@@ -87,9 +89,9 @@ mod tests {
             log_loss: Some(1.0),
             errors: None,
         };
-        let both = together(&[one(10, 0.5, Some(1.0)), one(30, 0.9, None)]);
+        let both = average_evaluations(&[one(10, 0.5, Some(1.0)), one(30, 0.9, None)]);
         assert_eq!((both.records, both.auc, both.log_loss), (40, None, Some(1.0)));
         assert!((both.accuracy.unwrap() - 0.8).abs() < 1e-12);
-        assert!(together(&[]).accuracy.is_none_or(f64::is_nan));
+        assert!(average_evaluations(&[]).accuracy.is_none_or(f64::is_nan));
     }
 }

@@ -19,7 +19,7 @@ struct Event {
     threshold: f64,
     above: bool,
     /// Whether the event is more likely with the canary.
-    with: bool,
+    likelier_with_canary: bool,
 }
 
 /// Returns a lower bound on the mechanism's epsilon at `delta`, with confidence `confidence`.
@@ -32,29 +32,29 @@ struct Event {
 /// learning", 2023). 0 if nothing is refuted.
 #[must_use]
 pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 {
-    let miss = (1.0 - confidence) / 2.0;
+    let alpha = (1.0 - confidence) / 2.0;
     let (without, without_held) = worlds.without.split_at(worlds.without.len() / 2);
     let (with, with_held) = worlds.with.split_at(worlds.with.len() / 2);
-    let tried = Sorted::of(without, with);
-    let held = Sorted::of(without_held, with_held);
+    let tried = SortedWorlds::new(without, with);
+    let held = SortedWorlds::new(without_held, with_held);
     let mut best: Option<(f64, Event)> = None;
     for event in tried.events() {
-        let bound = tried.bound(event, delta, miss);
+        let bound = tried.bound(event, delta, alpha);
         if best.is_none_or(|(largest, _)| bound > largest) {
             best = Some((bound, event));
         }
     }
-    best.map_or(0.0, |(_, event)| held.bound(event, delta, miss).max(0.0))
+    best.map_or(0.0, |(_, event)| held.bound(event, delta, alpha).max(0.0))
 }
 
 /// The scores with and without the canary, each in ascending order.
-struct Sorted {
+struct SortedWorlds {
     without: Vec<f64>,
     with: Vec<f64>,
 }
 
-impl Sorted {
-    fn of(without: &[f64], with: &[f64]) -> Self {
+impl SortedWorlds {
+    fn new(without: &[f64], with: &[f64]) -> Self {
         let sorted = |values: &[f64]| {
             let mut values = values.to_vec();
             values.sort_by(f64::total_cmp);
@@ -72,7 +72,7 @@ impl Sorted {
             while rank < values.len() {
                 for threshold in [values[rank], values[values.len() - 1 - rank]] {
                     for above in [true, false] {
-                        let event = |with| Event { threshold, above, with };
+                        let event = |with| Event { threshold, above, likelier_with_canary: with };
                         events.extend([event(true), event(false)]);
                     }
                 }
@@ -82,18 +82,18 @@ impl Sorted {
         events
     }
 
-    fn bound(&self, event: Event, delta: f64, miss: f64) -> f64 {
+    fn bound(&self, event: Event, delta: f64, alpha: f64) -> f64 {
         let count = |values: &[f64]| {
             let below = values.partition_point(|v| *v <= event.threshold);
             let hits = if event.above { values.len() - below } else { below };
             (hits as u64, values.len() as u64)
         };
         let (mut likely, mut rare) = (count(&self.with), count(&self.without));
-        if !event.with {
+        if !event.likelier_with_canary {
             std::mem::swap(&mut likely, &mut rare);
         }
-        let p = probability_at_least(likely.0, likely.1, miss) - delta;
-        let q = probability_at_most(rare.0, rare.1, miss);
+        let p = probability_at_least(likely.0, likely.1, alpha) - delta;
+        let q = probability_at_most(rare.0, rare.1, alpha);
         if p > 0.0 && q > 0.0 { (p / q).ln() } else { 0.0 }
     }
 }
@@ -106,7 +106,7 @@ mod tests {
 
     /// Normal numbers, shifted by `mu` with the canary.
     fn normal(mu: f64, count: usize, seed: u64) -> Worlds {
-        let mut rng = super::super::setting::choices(seed, 0);
+        let mut rng = super::super::setting::audit_rng(seed, 0);
         let mut draw = || normal_quantile((rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64);
         let without = (0..count).map(|_| draw()).collect();
         Worlds { without, with: (0..count).map(|_| mu + draw()).collect() }

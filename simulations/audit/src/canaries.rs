@@ -11,11 +11,11 @@ use super::one_run::{Score, epsilon_lower_bound, gaussian_epsilon_lower_bound};
 use super::records::Record;
 use super::report::Check;
 use super::runner::{Runner, Stream};
-use super::setting::choices;
+use super::setting::audit_rng;
 use super::statistics::normal_cdf;
 
 /// Candidate fractions of the canaries to guess. One is chosen before the release is made.
-const SHARES: [f64; 8] = [0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0];
+const GUESS_FRACTIONS: [f64; 8] = [0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0];
 
 impl Runner<'_> {
     /// Checks the bound of Steinke et al. (theorem 5.2) and the Gaussian trade-off bound.
@@ -24,14 +24,14 @@ impl Runner<'_> {
         (self.progress)("one run", 0, 1);
         let z = self.subject.release().parameters.noise_multiplier;
         let delta = self.subject.job().privacy.delta;
-        let mut setting = self.subject.laboratory(canaries, canaries, 1.0, z)?;
-        let mut rng = choices(self.seed, Stream::OneRun as u32);
+        let mut setting = self.subject.probe_setting(canaries, canaries, 1.0, z)?;
+        let mut rng = audit_rng(self.seed, Stream::OneRun as u32);
         let (mut records, mut included, mut signs) = (Vec::new(), Vec::new(), Vec::new());
         for canary in 0..canaries {
             let coins = rng.next_u32();
             let (is_in, positive) = (coins & 1 == 1, coins & 2 == 2);
             if is_in {
-                records.push(Record::of_laboratory(canaries, canary, 1.0, positive));
+                records.push(Record::for_probe(canaries, canary, 1.0, positive));
             }
             included.push(is_in);
             // The gradient of a logit's weight is (p - label) times the input.
@@ -40,7 +40,7 @@ impl Runner<'_> {
         let nodes = [setting.dataset(&records)?];
         let seed = self.seed(Stream::OneRun, 0, 0);
         let release = setting.release_sum(self.mechanism, &nodes, seed)?;
-        let release = setting.turned_back(&release);
+        let release = setting.unrotate(&release);
         let mut scores: Vec<(f64, bool)> = release
             .iter()
             .zip(&signs)
@@ -49,15 +49,15 @@ impl Runner<'_> {
             .collect();
         scores.sort_by(|a, b| a.0.total_cmp(&b.0));
         let significance = 1.0 - CONFIDENCE;
-        let each = guesses_on_each_side(canaries, 1.0 / z, delta, significance);
-        let out = scores.iter().take(each).filter(|(_, is_in)| !is_in).count();
-        let inside = scores.iter().rev().take(each).filter(|(_, is_in)| *is_in).count();
+        let per_side = guesses_on_each_side(canaries, 1.0 / z, delta, significance);
+        let out = scores.iter().take(per_side).filter(|(_, is_in)| !is_in).count();
+        let inside = scores.iter().rev().take(per_side).filter(|(_, is_in)| *is_in).count();
         let score = Score {
             canaries: canaries as u64,
-            guesses: 2 * each as u64,
+            guesses: 2 * per_side as u64,
             correct: (out + inside) as u64,
         };
-        let allowed = setting.accountant(delta)?;
+        let allowed = setting.accounted_epsilon(delta)?;
         checks.push(Check::within(
             "one-run.epsilon",
             epsilon_lower_bound(score, delta, significance),
@@ -83,14 +83,14 @@ impl Runner<'_> {
 /// scores `mu` apart. It depends on the plan, never on a release.
 fn guesses_on_each_side(canaries: usize, mu: f64, delta: f64, significance: f64) -> usize {
     let mut best = (-1.0, canaries / 2);
-    for share in SHARES {
-        let each = ((canaries as f64 * share / 2.0) as usize).max(1);
-        let guesses = 2 * each as u64;
+    for share in GUESS_FRACTIONS {
+        let per_side = ((canaries as f64 * share / 2.0) as usize).max(1);
+        let guesses = 2 * per_side as u64;
         let correct = (guesses as f64 * accuracy(share / 2.0, mu)).floor() as u64;
         let score = Score { canaries: canaries as u64, guesses, correct };
         let bound = epsilon_lower_bound(score, delta, significance);
         if bound > best.0 {
-            best = (bound, each);
+            best = (bound, per_side);
         }
     }
     best.1

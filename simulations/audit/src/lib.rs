@@ -26,7 +26,7 @@ use tributary_job::JobSpec;
 
 pub use files::{FilePipeline, add_planted, add_planted_analyses};
 pub use mechanism::{Mechanism, NodePipeline};
-pub use mutants::{Broken, Mutant};
+pub use mutants::{Mutant, MutantPipeline};
 pub use report::{Check, Claim, Report, Verdict};
 use runner::{Runner, Stream};
 pub use setting::Subject;
@@ -43,13 +43,13 @@ pub const AUDIT_DELTA: f64 = 1e-2;
 pub const SIGNIFICANCE: f64 = 1e-4;
 
 /// Maximum number of p-value and interval tests in one audit.
-pub const MOST_CHECKS: usize = 128;
+pub const MAX_CHECKS: usize = 128;
 
 /// Significance level of each test (Bonferroni correction).
-pub const SIGNIFICANCE_PER_CHECK: f64 = SIGNIFICANCE / MOST_CHECKS as f64;
+pub const SIGNIFICANCE_PER_CHECK: f64 = SIGNIFICANCE / MAX_CHECKS as f64;
 
 /// Default resolution for auditing compact encoding, as in the guides' example.
-pub const COMPACT: f64 = 4.0;
+pub const DEFAULT_COMPACT_RESOLUTION: f64 = 4.0;
 
 /// The sample sizes of an audit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,7 +127,7 @@ pub fn run(
         let own = runner.seed(Stream::Sampler, i as u32, 0);
         checks.extend(sampler::check(sigma, effort.samples, own)?);
     }
-    let audit_lower_bound = releases(&mut runner, &mut checks)?;
+    let audit_lower_bound = check_mechanism(&mut runner, &mut checks)?;
     report(subject, name, effort, seed, checks, audit_lower_bound)
 }
 
@@ -144,7 +144,7 @@ pub fn run_releases(
     let name = mechanism.name();
     let mut runner = Runner { subject, mechanism, seed, effort, progress: &mut |_, _, _| {} };
     let mut checks = Vec::new();
-    let audit_lower_bound = releases(&mut runner, &mut checks)?;
+    let audit_lower_bound = check_mechanism(&mut runner, &mut checks)?;
     report(subject, name, effort, seed, checks, audit_lower_bound)
 }
 
@@ -164,7 +164,7 @@ pub fn add_compact(
     let subject = subject.compact(resolution)?;
     let mut runner = Runner { subject: &subject, mechanism, seed: report.seed, effort, progress };
     let mut checks = Vec::new();
-    releases(&mut runner, &mut checks)?;
+    check_mechanism(&mut runner, &mut checks)?;
     for mut check in checks {
         check.name = format!("compact.{}", check.name);
         report.passed &= check.verdict != Verdict::Fail;
@@ -178,7 +178,7 @@ pub fn add_compact(
 /// # Errors
 /// If the statement does not verify, is about another release than the one audited, or is refuted by
 /// the bound.
-pub fn state(
+pub fn annotate_statement(
     statement: &PrivacyStatement,
     subject: &Subject,
     report: &Report,
@@ -196,13 +196,16 @@ pub fn state(
     Ok(stated)
 }
 
-fn releases(runner: &mut Runner<'_>, checks: &mut Vec<Check>) -> Result<f64, SimulationError> {
-    runner.rounding(checks)?;
-    runner.sensitivity(checks)?;
-    runner.sampling(checks)?;
-    let full = runner.full(checks)?;
+fn check_mechanism(
+    runner: &mut Runner<'_>,
+    checks: &mut Vec<Check>,
+) -> Result<f64, SimulationError> {
+    runner.check_rounding(checks)?;
+    runner.check_sensitivity(checks)?;
+    runner.check_sampling(checks)?;
+    let full = runner.check_full_batch(checks)?;
     let sampled = if runner.subject.release().parameters.sampling_rate < 1.0 {
-        runner.sampled(checks)?
+        runner.check_subsampled(checks)?
     } else {
         full
     };
@@ -237,7 +240,7 @@ fn report(
             sigma_local: release.sigma_local,
             sensitivity: release.sensitivity,
             delta,
-            epsilon_one_release: setting.accountant(delta)?,
+            epsilon_one_release: setting.accounted_epsilon(delta)?,
         },
         passed: checks.iter().all(|c| c.verdict != Verdict::Fail),
         checks,

@@ -14,7 +14,7 @@ use tributary_federation::error::SimulationError;
 
 /// One node's inputs to one release.
 #[derive(Debug)]
-pub struct Call<'a> {
+pub struct MechanismCall<'a> {
     /// The plan of the release.
     pub operation: &'a OperationPlan,
     /// The node's records.
@@ -38,7 +38,7 @@ pub trait Mechanism {
     /// [`SimulationError::Trainer`] if the mechanism refuses.
     fn vector(
         &mut self,
-        call: &Call<'_>,
+        call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
     ) -> Result<Lanes, SimulationError>;
 }
@@ -84,7 +84,7 @@ impl Mechanism for NodePipeline {
 
     fn vector(
         &mut self,
-        call: &Call<'_>,
+        call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
     ) -> Result<Lanes, SimulationError> {
         let key = call.seed.key();

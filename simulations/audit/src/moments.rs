@@ -6,7 +6,7 @@ use super::statistics::normal_p;
 
 /// Sums of products of pairs with mean 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Products {
+pub struct CorrelationSums {
     xy: f64,
     xx: f64,
     yy: f64,
@@ -20,11 +20,11 @@ pub struct Moments {
     waiting: Vec<Vec<i64>>,
     squares: f64,
     differences: u64,
-    rounds: Products,
-    coordinates: Products,
+    rounds: CorrelationSums,
+    coordinates: CorrelationSums,
 }
 
-impl Products {
+impl CorrelationSums {
     /// Accumulates a pair.
     pub fn add(&mut self, x: f64, y: f64) {
         self.xy += x * y;
@@ -42,7 +42,7 @@ impl Products {
     /// Returns the two-sided p-value for zero correlation, under which `r sqrt(n)` is approximately standard normal.
     /// Returns 0 if one side is always 0.
     #[must_use]
-    pub fn p(&self) -> f64 {
+    pub fn p_value(&self) -> f64 {
         normal_p(self.correlation() * (self.pairs as f64).sqrt())
     }
 }
@@ -76,13 +76,13 @@ impl Moments {
 
     /// Returns the correlation sums for the noise of successive rounds.
     #[must_use]
-    pub fn rounds(&self) -> &Products {
+    pub fn rounds(&self) -> &CorrelationSums {
         &self.rounds
     }
 
     /// Returns the correlation sums for the noise of adjacent coordinates.
     #[must_use]
-    pub fn coordinates(&self) -> &Products {
+    pub fn coordinates(&self) -> &CorrelationSums {
         &self.coordinates
     }
 }
@@ -112,9 +112,9 @@ mod tests {
         let (variance, freedom) = fresh.variance();
         assert_eq!(freedom, 16_000.0);
         assert!((variance / 2500.0 - 1.0).abs() < 5.0 * (2.0 / freedom).sqrt(), "{variance}");
-        assert!(fresh.rounds().p() > 1e-6 && fresh.coordinates().p() > 1e-6);
-        assert!(repeated.rounds().p() < 1e-12);
-        assert!(flat.coordinates().p() < 1e-12);
-        assert_eq!(Products::default().p(), 0.0);
+        assert!(fresh.rounds().p_value() > 1e-6 && fresh.coordinates().p_value() > 1e-6);
+        assert!(repeated.rounds().p_value() < 1e-12);
+        assert!(flat.coordinates().p_value() < 1e-12);
+        assert_eq!(CorrelationSums::default().p_value(), 0.0);
     }
 }

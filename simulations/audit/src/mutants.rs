@@ -10,8 +10,8 @@ use tributary_job::OperationPlan;
 use tributary_secagg::Lanes;
 use tributary_training::{Batch, ClippedSum, Rows, Trainer, TrainerError};
 
-use super::mechanism::{Call, Mechanism, NodePipeline, Seed};
-use super::runner::COMPANY;
+use super::mechanism::{Mechanism, MechanismCall, NodePipeline, Seed};
+use super::runner::BACKGROUND_RECORDS;
 
 /// The injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -78,13 +78,13 @@ impl Mutant {
 
 /// The node's pipeline with an injected fault.
 #[derive(Debug)]
-pub struct Broken {
+pub struct MutantPipeline {
     mutant: Mutant,
     pipeline: NodePipeline,
     weak: Option<DiscreteGaussian>,
 }
 
-impl Broken {
+impl MutantPipeline {
     /// Creates a pipeline with the given fault.
     #[must_use]
     pub fn new(mutant: Mutant) -> Self {
@@ -99,13 +99,13 @@ impl Broken {
     /// Computes the vector with the planned noise scaled by `factor`.
     fn with_sigma(
         &mut self,
-        call: &Call<'_>,
+        call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
         factor: f64,
     ) -> Result<Lanes, SimulationError> {
         let Some(planned) = call.noise else { return self.pipeline.vector(call, trainer) };
         let weak = self.sampler((planned.sigma() * factor).max(0.5))?;
-        self.pipeline.vector(&Call { noise: Some(&weak), ..*call }, trainer)
+        self.pipeline.vector(&MechanismCall { noise: Some(&weak), ..*call }, trainer)
     }
 
     /// Returns a sampler for one call. The most recent sampler is retained to keep its table alive.
@@ -117,14 +117,14 @@ impl Broken {
     /// Computes the noise-free vector from one seed and adds noise from another.
     fn with_noise_from(
         &mut self,
-        call: &Call<'_>,
+        call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
         vector: Seed,
         noise: Seed,
         repeat: bool,
     ) -> Result<Lanes, SimulationError> {
         let operation = call.operation.without_noise();
-        let bare = Call { operation: &operation, noise: None, seed: vector, ..*call };
+        let bare = MechanismCall { operation: &operation, noise: None, seed: vector, ..*call };
         let lanes = self.pipeline.vector(&bare, trainer)?;
         let Some(sampler) = call.noise else { return Ok(lanes) };
         let mut values = operation.from_lanes(&lanes);
@@ -143,7 +143,7 @@ impl Broken {
     /// Rotates the sum and rounds all coordinates with one draw, so that the pipeline receives integers.
     fn rounded_together(
         &mut self,
-        call: &Call<'_>,
+        call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
     ) -> Result<Lanes, SimulationError> {
         let Some(rotation) = call.operation.rotation(call.state.completed) else {
@@ -153,29 +153,29 @@ impl Broken {
         let draw = SecretRng::danger_deterministic(key).next_u64() >> 11;
         let draw = draw as f64 / (1_u64 << 53) as f64;
         let plain = OperationPlan { rotation_key: None, ..call.operation.clone() };
-        let fault = Fault::Together(call.operation.scale(), rotation, draw);
-        self.with_trainer(&Call { operation: &plain, ..*call }, trainer, fault)
+        let fault = Fault::SharedRounding(call.operation.scale(), rotation, draw);
+        self.with_trainer(&MechanismCall { operation: &plain, ..*call }, trainer, fault)
     }
 
     /// Computes the vector with a trainer that corrupts the gradients.
     fn with_trainer(
         &mut self,
-        call: &Call<'_>,
+        call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
         fault: Fault,
     ) -> Result<Lanes, SimulationError> {
-        self.pipeline.vector(call, &mut Faulty { inner: trainer, fault })
+        self.pipeline.vector(call, &mut FaultyTrainer { inner: trainer, fault })
     }
 }
 
-impl Mechanism for Broken {
+impl Mechanism for MutantPipeline {
     fn name(&self) -> String {
         format!("a pipeline broken on purpose ({:?})", self.mutant)
     }
 
     fn vector(
         &mut self,
-        call: &Call<'_>,
+        call: &MechanismCall<'_>,
         trainer: &mut dyn Trainer,
     ) -> Result<Lanes, SimulationError> {
         let seed = call.seed;
@@ -184,12 +184,12 @@ impl Mechanism for Broken {
             tributary_dp::Mechanism::Private(release) => release.parameters.sampling_rate = 1.0,
             tributary_dp::Mechanism::Plain(encoding) => encoding.sampling_rate = 1.0,
         }
-        let everybody = Call { operation: &all, ..*call };
+        let unsampled_call = MechanismCall { operation: &all, ..*call };
         let scale = call.operation.scale();
         match self.mutant {
             Mutant::ShareMissing if seed.node == 0 => {
                 let operation = call.operation.without_noise();
-                let bare = Call { operation: &operation, noise: None, ..*call };
+                let bare = MechanismCall { operation: &operation, noise: None, ..*call };
                 self.pipeline.vector(&bare, trainer)
             }
             Mutant::ShareMissing => self.pipeline.vector(call, trainer),
@@ -214,12 +214,12 @@ impl Mechanism for Broken {
             Mutant::SampleReused => {
                 self.with_noise_from(call, trainer, Seed { round: 0, ..seed }, seed, false)
             }
-            Mutant::AlwaysIn => self.pipeline.vector(&everybody, trainer),
+            Mutant::AlwaysIn => self.pipeline.vector(&unsampled_call, trainer),
             Mutant::FixedSize => {
                 let size = call.operation.sampling_rate() * call.data.len() as f64;
                 let key = Seed { world: seed.world + 99, ..seed }.key();
                 let fault = Fault::Draw(size.round() as usize, key);
-                self.with_trainer(&everybody, trainer, fault)
+                self.with_trainer(&unsampled_call, trainer, fault)
             }
             Mutant::RoundingDown => {
                 self.with_trainer(call, trainer, Fault::Round(scale, f64::floor))
@@ -234,10 +234,10 @@ impl Mechanism for Broken {
                 };
                 let rotation_key = call.operation.rotation_key.map(own);
                 let operation = OperationPlan { rotation_key, ..call.operation.clone() };
-                self.pipeline.vector(&Call { operation: &operation, ..*call }, trainer)
+                self.pipeline.vector(&MechanismCall { operation: &operation, ..*call }, trainer)
             }
             Mutant::RotationStretched => {
-                let block = Rotation::block(trainer.dimension());
+                let block = Rotation::block_size(trainer.dimension());
                 self.with_trainer(call, trainer, Fault::Stretch((block as f64).sqrt()))
             }
             Mutant::RoundingShared => self.rounded_together(call, trainer),
@@ -269,16 +269,16 @@ enum Fault {
     /// Multiplies the sum.
     Stretch(f64),
     /// Rotates the sum and rounds it at the given scale, with the same draw for every coordinate.
-    Together(f64, Rotation, f64),
+    SharedRounding(f64, Rotation, f64),
 }
 
 /// A trainer with an injected fault. It receives batches unsplit, whatever their size.
-struct Faulty<'a> {
+struct FaultyTrainer<'a> {
     inner: &'a mut dyn Trainer,
     fault: Fault,
 }
 
-impl Trainer for Faulty<'_> {
+impl Trainer for FaultyTrainer<'_> {
     fn name(&self) -> &'static str {
         self.inner.name()
     }
@@ -298,22 +298,22 @@ impl Trainer for Faulty<'_> {
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
         if let Fault::Draw(size, seed) = self.fault {
-            let (features, labels) = drawn(batch, size, seed);
+            let (features, labels) = draw_fixed_batch(batch, size, seed);
             let drawn = Batch::new(Rows::new(&features, batch.rows().width())?, &labels)?;
             return self.inner.clipped_gradient_sum(parameters, &drawn, clip_norm);
         }
         let clip_norm = if matches!(self.fault, Fault::NoClip) { 1e30 } else { clip_norm };
         let mut clipped = self.inner.clipped_gradient_sum(parameters, batch, clip_norm)?;
-        if let Fault::Together(_, rotation, _) = self.fault {
+        if let Fault::SharedRounding(_, rotation, _) = self.fault {
             rotation.forward(&mut clipped.sum);
         }
         for sum in &mut clipped.sum {
             *sum = match self.fault {
                 Fault::NoClip | Fault::Draw(..) => *sum,
-                Fault::Mean => *sum * (COMPANY as f64 / batch.len().max(1) as f64),
+                Fault::Mean => *sum * (BACKGROUND_RECORDS as f64 / batch.len().max(1) as f64),
                 Fault::Round(scale, round) => round(*sum * scale) / scale,
                 Fault::Stretch(factor) => *sum * factor,
-                Fault::Together(scale, _, draw) => (*sum * scale + draw).floor() / scale,
+                Fault::SharedRounding(scale, _, draw) => (*sum * scale + draw).floor() / scale,
             };
         }
         Ok(clipped)
@@ -329,7 +329,7 @@ impl Trainer for Faulty<'_> {
 }
 
 /// Draws `size` records without replacement.
-fn drawn(batch: &Batch<'_>, size: usize, seed: [u8; 32]) -> (Vec<f32>, Vec<f32>) {
+fn draw_fixed_batch(batch: &Batch<'_>, size: usize, seed: [u8; 32]) -> (Vec<f32>, Vec<f32>) {
     let mut rng = SecretRng::danger_deterministic(seed);
     let width = batch.rows().width();
     let mut order: Vec<usize> = (0..batch.len()).collect();

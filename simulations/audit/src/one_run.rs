@@ -9,10 +9,10 @@ use statrs::distribution::{Binomial, Discrete, DiscreteCDF};
 use super::statistics::{gaussian_epsilon, normal_cdf, normal_quantile};
 
 /// Upper limit of the search for epsilon.
-const MOST: f64 = 30.0;
+const MAX_EPSILON: f64 = 30.0;
 
 /// Number of bisection steps.
-const STEPS: u32 = 50;
+const BISECTION_STEPS: u32 = 50;
 
 /// The outcome of an adversary's guesses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct Score {
 /// below the count.
 #[must_use]
 pub fn epsilon_lower_bound(score: Score, delta: f64, significance: f64) -> f64 {
-    largest(MOST, |epsilon| chance(score, epsilon, delta) < significance)
+    largest_refuted(MAX_EPSILON, |epsilon| tail_probability(score, epsilon, delta) < significance)
 }
 
 /// As [`epsilon_lower_bound`], for mechanisms whose trade-off between false alarms and misses is a
@@ -44,7 +44,7 @@ pub fn epsilon_lower_bound(score: Score, delta: f64, significance: f64) -> f64 {
 /// It is larger than the bound for arbitrary mechanisms, and says nothing of one that is not Gaussian.
 #[must_use]
 pub fn gaussian_lower_bound(score: Score, significance: f64) -> f64 {
-    largest(MOST, |mu| gaussian_refuted(score, mu, significance))
+    largest_refuted(MAX_EPSILON, |mu| gaussian_refuted(score, mu, significance))
 }
 
 /// [`gaussian_lower_bound`] as epsilon at `delta`.
@@ -54,7 +54,7 @@ pub fn gaussian_epsilon_lower_bound(score: Score, delta: f64, significance: f64)
 }
 
 /// Bounds the probability of at least this many correct guesses under (epsilon, delta)-DP.
-fn chance(score: Score, epsilon: f64, delta: f64) -> f64 {
+fn tail_probability(score: Score, epsilon: f64, delta: f64) -> f64 {
     let Score { canaries, guesses, correct } = score;
     let Ok(law) = Binomial::new(1.0 / (1.0 + (-epsilon).exp()), guesses) else { return 1.0 };
     let at_least = correct.checked_sub(1).map_or(1.0, |below| law.sf(below));
@@ -80,7 +80,7 @@ fn gaussian_refuted(score: Score, mu: f64, significance: f64) -> bool {
     let mut right = significance * correct / m;
     for i in (0..score.correct).rev() {
         let i = i as f64;
-        let next = wrong.max(least_false_alarms(right, mu));
+        let next = wrong.max(min_false_alarm_rate(right, mu));
         right += i / (guesses - i) * (next - wrong);
         wrong = next;
     }
@@ -88,7 +88,7 @@ fn gaussian_refuted(score: Score, mu: f64, significance: f64) -> bool {
 }
 
 /// Returns the smallest false alarm rate at which a Gaussian test with shift `mu` reaches `power`.
-fn least_false_alarms(power: f64, mu: f64) -> f64 {
+fn min_false_alarm_rate(power: f64, mu: f64) -> f64 {
     if power <= 0.0 {
         return 0.0;
     }
@@ -99,9 +99,9 @@ fn least_false_alarms(power: f64, mu: f64) -> f64 {
 }
 
 /// Returns the largest refuted value up to `limit`, or 0 if there is none. `refuted` must be monotone.
-fn largest(most: f64, refuted: impl Fn(f64) -> bool) -> f64 {
-    let (mut low, mut high) = (0.0, most);
-    for _ in 0..STEPS {
+fn largest_refuted(limit: f64, refuted: impl Fn(f64) -> bool) -> f64 {
+    let (mut low, mut high) = (0.0, limit);
+    for _ in 0..BISECTION_STEPS {
         let middle = f64::midpoint(low, high);
         if refuted(middle) { low = middle } else { high = middle }
     }

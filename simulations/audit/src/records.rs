@@ -39,7 +39,7 @@ impl Record {
 
     /// Creates a record for the probe model: input `set` is 1 or -1, and all others are 0.
     #[must_use]
-    pub fn of_laboratory(inputs: usize, set: usize, sign: f64, positive: bool) -> Self {
+    pub fn for_probe(inputs: usize, set: usize, sign: f64, positive: bool) -> Self {
         let cell = |i| if i == set { sign.signum().to_string() } else { "0".to_owned() };
         Self { cells: (0..inputs).map(cell).collect(), positive }
     }
@@ -61,7 +61,7 @@ pub fn norm(vector: &[f64]) -> f64 {
 ///
 /// # Errors
 /// If they do not fit the job's columns.
-pub fn table(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationError> {
+pub fn build_dataset(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationError> {
     let quoted = |cell: &str| format!("\"{}\"", cell.replace('"', "\"\""));
     let line = |cells: &mut dyn Iterator<Item = &str>, label: &str| {
         let mut line: Vec<String> = cells.map(quoted).collect();
@@ -95,8 +95,7 @@ pub fn table(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationE
         LabelValues::Number { min, max } => [max.to_string(), min.to_string()],
         LabelValues::Count { max } => [max.to_string(), "0".to_owned()],
         LabelValues::NextToken => {
-            let text =
-                "the audit generates tabular records with a class; it does not support unlabelled data yet";
+            let text = "the audit generates tabular records with a class; it does not support unlabelled data yet";
             return Err(SimulationError::Settings(text.into()));
         }
     };
@@ -116,7 +115,7 @@ pub fn table(spec: &DataSpec, records: &[Record]) -> Result<Dataset, SimulationE
 mod tests {
     use tributary_job::spec::LabelSpec;
 
-    use super::super::setting::choices;
+    use super::super::setting::audit_rng;
     use super::*;
 
     #[test]
@@ -126,12 +125,12 @@ mod tests {
             *column = "odd, \"column\"".into();
             *values = vec!["a,b".into(), "say \"c\"".into()];
         }
-        let mut rng = choices(1, 1);
+        let mut rng = audit_rng(1, 1);
         let records: Vec<_> = (0..50).map(|_| Record::extreme(&job.data, &mut rng)).collect();
-        let data = table(&job.data, &records).unwrap();
+        let data = build_dataset(&job.data, &records).unwrap();
         assert_eq!(data.len(), 50);
         let both = [records[0].clone(), records[0].opposite()];
-        let labels = table(&job.data, &both).unwrap().labels(&[0, 1]);
+        let labels = build_dataset(&job.data, &both).unwrap().labels(&[0, 1]);
         assert_eq!(labels[0] + labels[1], 1.0);
     }
 
@@ -141,8 +140,8 @@ mod tests {
         let (prefix, count, min, max) = ("p".to_owned(), 7, 0.0, 255.0);
         job.data.features.push(FeatureSpec::Block { prefix, count, min, max });
         job.data.label = LabelSpec::classes("digit", ["zero", "one", "two"]);
-        let mut rng = choices(1, 2);
+        let mut rng = audit_rng(1, 2);
         let records: Vec<_> = (0..20).map(|_| Record::extreme(&job.data, &mut rng)).collect();
-        assert_eq!(table(&job.data, &records).unwrap().len(), 20);
+        assert_eq!(build_dataset(&job.data, &records).unwrap().len(), 20);
     }
 }

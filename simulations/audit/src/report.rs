@@ -43,18 +43,18 @@ impl Check {
         measured: f64,
         at_least: Option<f64>,
         at_most: Option<f64>,
-        what: impl Into<String>,
+        description: impl Into<String>,
     ) -> Self {
         let holds = measured.is_finite()
             && at_least.is_none_or(|low| measured >= low)
             && at_most.is_none_or(|high| measured <= high);
         let verdict = if holds { Verdict::Pass } else { Verdict::Fail };
-        Self { name: name.into(), measured, at_least, at_most, verdict, what: what.into() }
+        Self { name: name.into(), measured, at_least, at_most, verdict, what: description.into() }
     }
 
     /// A p-value, which must not be below the significance.
-    pub(crate) fn p_value(name: impl Into<String>, p: f64, what: impl Into<String>) -> Self {
-        Self::within(name, p, Some(super::SIGNIFICANCE_PER_CHECK), None, what)
+    pub(crate) fn p_value(name: impl Into<String>, p: f64, description: impl Into<String>) -> Self {
+        Self::within(name, p, Some(super::SIGNIFICANCE_PER_CHECK), None, description)
     }
 
     /// Creates an estimate without a verdict, with a reference value for comparison.
@@ -62,7 +62,7 @@ impl Check {
         name: impl Into<String>,
         measured: f64,
         at_most: f64,
-        what: impl Into<String>,
+        description: impl Into<String>,
     ) -> Self {
         Self {
             name: name.into(),
@@ -70,7 +70,7 @@ impl Check {
             at_least: None,
             at_most: Some(at_most),
             verdict: Verdict::Estimate,
-            what: what.into(),
+            what: description.into(),
         }
     }
 }
@@ -128,7 +128,7 @@ pub struct Report {
 }
 
 /// The audit's limitations, as printed in the report.
-pub const LIMITS: [&str; 6] = [
+pub const LIMITATIONS: [&str; 6] = [
     "A pass is not proof. It shows that any deviation from the guarantee is too small to detect with this many \
      repetitions; the proof is in the accountant and its tests.",
     "The audit detects: a missing or weak noise share, a wrong standard deviation, missing or wrong clipping, a sum \
@@ -177,15 +177,15 @@ impl fmt::Display for Report {
                 Verdict::Fail => "FAIL",
                 Verdict::Estimate => "estimate",
             };
-            let (measured, allowed) = (number(check.measured), allowed(check));
+            let (measured, allowed) = (format_number(check.measured), format_allowed(check));
             [&check.name, &measured, &allowed, verdict, &check.what].map(Text::from)
         };
-        let table = Table::of_words("Checks", ["check", "measured", "allowed", "verdict", ""]);
-        let table = Table { numbers: 1..3, ..table.rows(self.checks.iter().map(row)) };
+        let table = Table::new_text("Checks", ["check", "measured", "allowed", "verdict", ""]);
+        let table = Table { numeric_columns: 1..3, ..table.rows(self.checks.iter().map(row)) };
         table.lines().iter().try_for_each(|line| writeln!(f, "{line}"))?;
         writeln!(f)?;
-        for line in LIMITS {
-            writeln!(f, "{}", wrapped(line))?;
+        for line in LIMITATIONS {
+            writeln!(f, "{}", format_bullet(line))?;
         }
         writeln!(f)?;
         let failed = self.failed();
@@ -209,20 +209,20 @@ impl fmt::Display for Report {
     }
 }
 
-fn allowed(check: &Check) -> String {
+fn format_allowed(check: &Check) -> String {
     match (check.at_least, check.at_most) {
-        (Some(low), Some(high)) => format!("{} to {}", number(low), number(high)),
-        (Some(low), None) => format!("at least {}", number(low)),
+        (Some(low), Some(high)) => format!("{} to {}", format_number(low), format_number(high)),
+        (Some(low), None) => format!("at least {}", format_number(low)),
         (None, Some(high)) if check.verdict == Verdict::Estimate => {
-            format!("beside {}", number(high))
+            format!("beside {}", format_number(high))
         }
-        (None, Some(high)) => format!("at most {}", number(high)),
+        (None, Some(high)) => format!("at most {}", format_number(high)),
         (None, None) => String::new(),
     }
 }
 
 /// Formats a number with four significant digits.
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     let size = value.abs();
     if value == 0.0 || !value.is_finite() {
         return value.to_string();
@@ -235,7 +235,7 @@ fn number(value: f64) -> String {
 }
 
 /// Formats `text` as a bullet point, wrapped at about 96 characters.
-fn wrapped(text: &str) -> String {
+fn format_bullet(text: &str) -> String {
     let (mut out, mut column) = (String::from("-"), 1);
     for word in text.split_whitespace() {
         if column + 1 + word.chars().count() > 96 {
@@ -267,7 +267,8 @@ mod tests {
 
     #[test]
     fn numbers_for_people() {
-        let shown: Vec<_> = [0.0, 1.23456, 1234.56, 0.012345, 1e-9, 123_456.0].map(number).into();
+        let shown: Vec<_> =
+            [0.0, 1.23456, 1234.56, 0.012345, 1e-9, 123_456.0].map(format_number).into();
         assert_eq!(shown, ["0", "1.235", "1235", "0.01235", "1.00e-9", "1.23e5"]);
     }
 }

@@ -5,18 +5,18 @@ use tributary_federation::error::SimulationError;
 
 use super::black_box::{Worlds, epsilon_lower_bound};
 use super::mechanism::{Mechanism, Seed};
-use super::moments::{Moments, Products};
+use super::moments::{CorrelationSums, Moments};
 use super::records::{Record, norm};
 use super::report::Check;
-use super::setting::{Setting, Subject, choices};
+use super::setting::{Setting, Subject, audit_rng};
 use super::statistics::{chi_square_p, gaussian_epsilon, normal_limit};
 use super::{AUDIT_DELTA, CONFIDENCE, Effort, SIGNIFICANCE_PER_CHECK};
 
 /// A noise multiplier small enough for the sum to be read through the noise.
-pub(super) const FAINT: f64 = 0.02;
+pub(super) const FAINT_NOISE_MULTIPLIER: f64 = 0.02;
 
 /// Number of background records beside the canary.
-pub(super) const COMPANY: usize = 8;
+pub(super) const BACKGROUND_RECORDS: usize = 8;
 
 /// The context shared by all checks.
 pub(super) struct Runner<'a> {
@@ -54,54 +54,65 @@ impl Runner<'_> {
 
     /// Checks noise and epsilon at sampling rate 1, where only noise hides the canary. Returns the lower bound at the
     /// job's delta.
-    pub(super) fn full(&mut self, checks: &mut Vec<Check>) -> Result<f64, SimulationError> {
+    pub(super) fn check_full_batch(
+        &mut self,
+        checks: &mut Vec<Check>,
+    ) -> Result<f64, SimulationError> {
         let z = self.subject.release().parameters.noise_multiplier;
         let mut setting = self.subject.setting(1.0, z)?;
-        let (canary, gradient) = setting.canary(&mut choices(self.seed, Stream::Canary as u32))?;
+        let (canary, gradient) =
+            setting.canary(&mut audit_rng(self.seed, Stream::Canary as u32))?;
         // The background gradients oppose the canary's, so a mechanism that divides by the record count moves twice as
         // far.
-        let company = vec![canary.opposite(); COMPANY];
-        let pair = neighbours(&setting, &canary, &company, &gradient)?;
+        let background = vec![canary.opposite(); BACKGROUND_RECORDS];
+        let pair = neighbours(&setting, &canary, &background, &gradient)?;
         let mut moments = Moments::default();
         let worlds = self.releases(&mut setting, &pair, Stream::Full, "noise", &mut moments)?;
         checks.extend(noise_checks(&setting, &moments));
         let clipped = norm(&gradient) / setting.operation.clip_norm();
-        self.epsilon(checks, "all-records", &setting, &worlds, clipped)
+        self.check_epsilon(checks, "all-records", &setting, &worlds, clipped)
     }
 
     /// Checks epsilon at the job's own sampling rate. Returns the lower bound at the job's delta.
-    pub(super) fn sampled(&mut self, checks: &mut Vec<Check>) -> Result<f64, SimulationError> {
+    pub(super) fn check_subsampled(
+        &mut self,
+        checks: &mut Vec<Check>,
+    ) -> Result<f64, SimulationError> {
         let parameters = &self.subject.release().parameters;
         let mut setting =
             self.subject.setting(parameters.sampling_rate, parameters.noise_multiplier)?;
-        let (canary, gradient) = setting.canary(&mut choices(self.seed, Stream::Canary as u32))?;
+        let (canary, gradient) =
+            setting.canary(&mut audit_rng(self.seed, Stream::Canary as u32))?;
         // Other records would only add the noise of their own sampling.
         let pair = neighbours(&setting, &canary, &[], &gradient)?;
         let mut unused = Moments::default();
         let worlds = self.releases(&mut setting, &pair, Stream::Sampled, "sampled", &mut unused)?;
         let clipped = norm(&gradient) / setting.operation.clip_norm();
-        self.epsilon(checks, "sampled", &setting, &worlds, clipped)
+        self.check_epsilon(checks, "sampled", &setting, &worlds, clipped)
     }
 
     /// Checks how far one record moves the sum, with several sets of background records.
-    pub(super) fn sensitivity(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
+    pub(super) fn check_sensitivity(
+        &mut self,
+        checks: &mut Vec<Check>,
+    ) -> Result<(), SimulationError> {
         (self.progress)("sensitivity", 0, 1);
-        let mut setting = self.subject.setting(1.0, FAINT)?;
+        let mut setting = self.subject.setting(1.0, FAINT_NOISE_MULTIPLIER)?;
         if self.subject.is_compact() {
             // Compact encoding has so few integer units that even the smallest permitted noise hides the sum.
             setting = setting.without_noise();
         }
-        let mut rng = choices(self.seed, Stream::Canary as u32);
+        let mut rng = audit_rng(self.seed, Stream::Canary as u32);
         let (canary, gradient) = setting.canary(&mut rng)?;
-        let strangers = (0..COMPANY).map(|_| setting.extreme(&mut rng)).collect();
-        let companies = [
+        let strangers = (0..BACKGROUND_RECORDS).map(|_| setting.extreme(&mut rng)).collect();
+        let backgrounds = [
             ("alone", Vec::new()),
-            ("against", vec![canary.opposite(); COMPANY]),
-            ("alike", vec![canary.clone(); COMPANY]),
+            ("against", vec![canary.opposite(); BACKGROUND_RECORDS]),
+            ("alike", vec![canary.clone(); BACKGROUND_RECORDS]),
             ("strangers", strangers),
         ];
-        for (world, (name, company)) in companies.into_iter().enumerate() {
-            let pair = neighbours(&setting, &canary, &company, &gradient)?;
+        for (world, (name, background)) in backgrounds.into_iter().enumerate() {
+            let pair = neighbours(&setting, &canary, &background, &gradient)?;
             let world = 2 * world as u32;
             checks.push(self.distance(&mut setting, &pair, world, name)?);
             if self.subject.is_compact() && name == "against" {
@@ -112,18 +123,21 @@ impl Runner<'_> {
     }
 
     /// Checks that rounding is unbiased and never moves a coordinate by one or more.
-    pub(super) fn rounding(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
+    pub(super) fn check_rounding(
+        &mut self,
+        checks: &mut Vec<Check>,
+    ) -> Result<(), SimulationError> {
         (self.progress)("rounding", 0, 1);
         let z = self.subject.release().parameters.noise_multiplier;
         let mut setting = self.subject.setting(1.0, z)?.without_noise();
-        let mut rng = choices(self.seed, Stream::Rounding as u32);
-        let records: Vec<_> = (0..COMPANY).map(|_| setting.extreme(&mut rng)).collect();
+        let mut rng = audit_rng(self.seed, Stream::Rounding as u32);
+        let records: Vec<_> = (0..BACKGROUND_RECORDS).map(|_| setting.extreme(&mut rng)).collect();
         let data = setting.dataset(&records)?;
         let scale = setting.operation.scale();
         let exact = setting.clipped_sum(&data)?;
-        let exact: Vec<f64> = setting.turned(&exact).iter().map(|s| s * scale).collect();
+        let exact: Vec<f64> = setting.rotate(&exact).iter().map(|s| s * scale).collect();
         let between = |exact: f64| (0.05..0.95).contains(&(exact - exact.floor()));
-        let mut together = Products::default();
+        let mut together = CorrelationSums::default();
         let nodes = [data];
         let rounds = self.effort.rounding;
         let mut errors = vec![0.0; exact.len()];
@@ -164,8 +178,12 @@ impl Runner<'_> {
             checks.push(Check::p_value("rounding.unbiased", p, "p-value of the mean errors"));
             if self.subject.is_compact() {
                 // The bound on the total rounding error assumes that coordinates are independent.
-                let what = "p-value: errors of neighbouring coordinates";
-                checks.push(Check::p_value("rounding.coordinates", together.p(), what));
+                let description = "p-value: errors of neighbouring coordinates";
+                checks.push(Check::p_value(
+                    "rounding.coordinates",
+                    together.p_value(),
+                    description,
+                ));
             }
         }
         Ok(())
@@ -186,9 +204,9 @@ impl Runner<'_> {
             largest = largest.max(norm(&moved));
         }
         let measured = largest / setting.release().sensitivity;
-        let what =
+        let description =
             "largest L2 distance between roundings with the same randomness, over the sensitivity";
-        Ok(Check::within("sensitivity.rounded", measured, None, Some(1.0), what))
+        Ok(Check::within("sensitivity.rounded", measured, None, Some(1.0), description))
     }
 
     fn distance(
@@ -196,7 +214,7 @@ impl Runner<'_> {
         setting: &mut Setting,
         pair: &Neighbours,
         world: u32,
-        company: &str,
+        background: &str,
     ) -> Result<Check, SimulationError> {
         let rounds = self.effort.sensitivity;
         let mut means = Vec::new();
@@ -215,20 +233,22 @@ impl Runner<'_> {
         };
         // Subtract the residual noise variance from the squared mean difference. Without noise, the residual is the
         // rounding variance of the one node with records, which is at most 1/4.
-        let (dimension, bound) = (difference.len() as f64, setting.reach());
+        let (dimension, bound) = (difference.len() as f64, setting.max_mean_shift());
         let variance = setting.noise_sd().powi(2);
         let variance = if variance > 0.0 { variance } else { 0.25 };
-        let left = 2.0 * variance / rounds as f64;
-        let squared = norm(&difference).powi(2) - dimension * left;
-        let spread = (2.0 * dimension * left * left + 4.0 * bound * bound * left).sqrt();
+        let residual_variance = 2.0 * variance / rounds as f64;
+        let squared = norm(&difference).powi(2) - dimension * residual_variance;
+        let spread = (2.0 * dimension * residual_variance * residual_variance
+            + 4.0 * bound * bound * residual_variance)
+            .sqrt();
         let slack = normal_limit(SIGNIFICANCE_PER_CHECK) * spread / (bound * bound);
         let measured = squared.max(0.0).sqrt() / bound;
-        let what = match self.subject.is_compact() {
+        let description = match self.subject.is_compact() {
             true => "L2 distance that the canary makes, over the clip norm",
             false => "L2 distance that the canary makes, over the sensitivity",
         };
         let at_most = Some((1.0 + slack).sqrt());
-        Ok(Check::within(format!("sensitivity.{company}"), measured, None, at_most, what))
+        Ok(Check::within(format!("sensitivity.{background}"), measured, None, at_most, description))
     }
 
     /// Makes the releases of both worlds and projects them onto the canary's direction.
@@ -257,7 +277,7 @@ impl Runner<'_> {
         Ok(worlds)
     }
 
-    fn epsilon(
+    fn check_epsilon(
         &self,
         checks: &mut Vec<Check>,
         name: &str,
@@ -269,7 +289,7 @@ impl Runner<'_> {
         let mut at_job = 0.0;
         for (which, delta) in [("at-0.01", AUDIT_DELTA), ("at-delta", delta)] {
             let bound = epsilon_lower_bound(worlds, delta, CONFIDENCE);
-            let allowed = setting.accountant(delta)?;
+            let allowed = setting.accounted_epsilon(delta)?;
             checks.push(Check::within(
                 format!("black-box.{name}.{which}"),
                 bound,
@@ -283,11 +303,11 @@ impl Runner<'_> {
             at_job = bound;
         }
         let q = setting.operation.sampling_rate();
-        let mu = fitted(worlds) / q;
+        let mu = fitted_shift(worlds) / q;
         checks.push(Check::estimate(
             format!("black-box.{name}.fit"),
             gaussian_epsilon(mu, q, AUDIT_DELTA),
-            setting.accountant(AUDIT_DELTA)?,
+            setting.accounted_epsilon(AUDIT_DELTA)?,
             format!("epsilon at delta {AUDIT_DELTA} of Gaussians fitted to the same releases"),
         ));
         Ok(at_job)
@@ -295,7 +315,7 @@ impl Runner<'_> {
 }
 
 /// Returns the shift of the mean, divided by the standard deviation without the canary.
-fn fitted(worlds: &Worlds) -> f64 {
+fn fitted_shift(worlds: &Worlds) -> f64 {
     let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len().max(1) as f64;
     let without = mean(&worlds.without);
     let squares: f64 = worlds.without.iter().map(|v| (v - without).powi(2)).sum();
@@ -306,21 +326,25 @@ fn fitted(worlds: &Worlds) -> f64 {
 fn noise_checks(setting: &Setting, moments: &Moments) -> [Check; 3] {
     let (variance, freedom) = moments.variance();
     let planned = setting.noise_sd().powi(2);
-    let stray = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / freedom).sqrt();
+    let tolerance = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / freedom).sqrt();
     // Rounding adds a variance of at most 1/4 per node.
     let rounding = setting.honest as f64 * 0.25 / planned;
     [
         Check::within(
             "noise.deviation",
             (variance / planned).sqrt(),
-            Some((1.0 - stray).max(0.0).sqrt()),
-            Some((1.0 + stray + rounding).sqrt()),
+            Some((1.0 - tolerance).max(0.0).sqrt()),
+            Some((1.0 + tolerance + rounding).sqrt()),
             "standard deviation of the sum's noise over the plan's",
         ),
-        Check::p_value("noise.rounds", moments.rounds().p(), "p-value: noise of successive rounds"),
+        Check::p_value(
+            "noise.rounds",
+            moments.rounds().p_value(),
+            "p-value: noise of successive rounds",
+        ),
         Check::p_value(
             "noise.coordinates",
-            moments.coordinates().p(),
+            moments.coordinates().p_value(),
             "p-value: noise of neighbouring coordinates",
         ),
     ]
@@ -329,16 +353,16 @@ fn noise_checks(setting: &Setting, moments: &Moments) -> [Check; 3] {
 fn neighbours(
     setting: &Setting,
     canary: &Record,
-    company: &[Record],
+    background: &[Record],
     gradient: &[f64],
 ) -> Result<Neighbours, SimulationError> {
-    let mut with = company.to_vec();
+    let mut with = background.to_vec();
     with.push(canary.clone());
     let length = norm(gradient);
     Ok(Neighbours {
-        without: vec![setting.dataset(company)?],
+        without: vec![setting.dataset(background)?],
         with: vec![setting.dataset(&with)?],
-        direction: setting.turned(&gradient.iter().map(|g| g / length).collect::<Vec<_>>()),
+        direction: setting.rotate(&gradient.iter().map(|g| g / length).collect::<Vec<_>>()),
     })
 }
 

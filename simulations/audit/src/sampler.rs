@@ -7,7 +7,7 @@ use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_federation::error::SimulationError;
 
 use super::mechanism::Seed;
-use super::moments::Products;
+use super::moments::CorrelationSums;
 use super::report::Check;
 use super::statistics::{chi_square_upper_p, normal_p};
 
@@ -15,7 +15,7 @@ use super::statistics::{chi_square_upper_p, normal_p};
 pub const SIGMAS: [f64; 6] = [3.0, 10.0, 100.0, 1e3, 1e4, 1e5];
 
 /// Minimum expected draws per bin of the chi-square test.
-const LEAST_IN_A_BIN: f64 = 50.0;
+const MIN_EXPECTED_PER_BIN: f64 = 50.0;
 
 /// Approximate number of bins per standard deviation.
 const BINS_PER_SIGMA: f64 = 8.0;
@@ -35,13 +35,13 @@ pub fn check(sigma: f64, draws: u64, seed: Seed) -> Result<Vec<Check>, Simulatio
 
 /// Runs the goodness-of-fit checks on any source of draws.
 pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<Check> {
-    let law = Law::of(sigma);
+    let law = ExactDistribution::new(sigma);
     let width = ((sigma / BINS_PER_SIGMA).round() as i64).max(1);
-    let bins = Bins::of(&law, width, draws as f64);
+    let bins = Bins::new(&law, width, draws as f64);
     let mut counts = vec![0_u64; bins.expected.len()];
     let mut remainders = vec![0_u64; MODULUS as usize];
     let (mut sum, mut squares, mut far) = (0.0, 0.0, 0_u64);
-    let mut neighbours = Products::default();
+    let mut neighbours = CorrelationSums::default();
     let mut before: Option<f64> = None;
     let limit = (3.0 * sigma).ceil() as i64;
     for _ in 0..draws {
@@ -65,7 +65,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
         chi_square_upper_p(terms.sum(), (counts.len() as f64 - 1.0).max(1.0))
     };
     let name = |what: &str| format!("sampler.sigma-{sigma}.{what}");
-    let tail = law.beyond(limit);
+    let tail = law.tail_probability(limit);
     let mut checks = vec![
         Check::p_value(
             name("chi-square"),
@@ -84,7 +84,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
             normal_p((far as f64 - n * tail) / (n * tail * (1.0 - tail)).sqrt()),
             "p-value of how often three sigma are passed",
         ),
-        Check::p_value(name("independence"), neighbours.p(), "p-value: neighbouring draws"),
+        Check::p_value(name("independence"), neighbours.p_value(), "p-value: neighbouring draws"),
     ];
     if sigma >= 100.0 {
         let uniform = vec![n / MODULUS as f64; MODULUS as usize];
@@ -95,13 +95,13 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
 }
 
 /// The discrete Gaussian distribution, computed from its definition.
-struct Law {
+struct ExactDistribution {
     /// Probabilities of 0, 1, 2, ... The distribution is symmetric.
     probabilities: Vec<f64>,
 }
 
-impl Law {
-    fn of(sigma: f64) -> Self {
+impl ExactDistribution {
+    fn new(sigma: f64) -> Self {
         let last = (10.0 * sigma).ceil() as i64;
         let weight = |x: i64| (-0.5 * (x as f64 / sigma).powi(2)).exp();
         let mut probabilities: Vec<f64> = (0..=last).map(weight).collect();
@@ -111,12 +111,12 @@ impl Law {
         Self { probabilities }
     }
 
-    fn at(&self, x: i64) -> f64 {
+    fn probability(&self, x: i64) -> f64 {
         self.probabilities.get(x.unsigned_abs() as usize).copied().unwrap_or(0.0)
     }
 
     /// P(|X| >= limit).
-    fn beyond(&self, limit: i64) -> f64 {
+    fn tail_probability(&self, limit: i64) -> f64 {
         2.0 * self.probabilities.iter().skip(limit as usize).rev().sum::<f64>()
     }
 }
@@ -130,12 +130,13 @@ struct Bins {
 
 impl Bins {
     /// Creates bins that extend outwards while each still expects enough of the `draws` draws.
-    fn of(law: &Law, width: i64, draws: f64) -> Self {
-        let mass = |first: i64| (first..first + width).map(|x| law.at(x)).sum::<f64>() * draws;
+    fn new(law: &ExactDistribution, width: i64, draws: f64) -> Self {
+        let mass =
+            |first: i64| (first..first + width).map(|x| law.probability(x)).sum::<f64>() * draws;
         // The bin in the middle is centred on 0 as closely as its width allows.
         let middle = -(width / 2);
         let mut reach = 1;
-        while mass(middle + (reach + 1) * width) >= LEAST_IN_A_BIN {
+        while mass(middle + (reach + 1) * width) >= MIN_EXPECTED_PER_BIN {
             reach += 1;
         }
         let first = middle - reach * width;
@@ -174,15 +175,15 @@ mod tests {
     #[test]
     fn bins_hold_all_draws() {
         for sigma in [3.0, 100.0, 1e4] {
-            let law = Law::of(sigma);
-            let bins = Bins::of(&law, ((sigma / 8.0) as i64).max(1), 1e5);
+            let law = ExactDistribution::new(sigma);
+            let bins = Bins::new(&law, ((sigma / 8.0) as i64).max(1), 1e5);
             assert!((bins.expected.iter().sum::<f64>() - 1e5).abs() < 1e-4, "{sigma}");
             assert!(bins.expected.iter().all(|e| *e > 50.0) && bins.expected.len() > 10);
             assert_eq!(bins.index(i64::MIN / 2), 0);
             assert_eq!(bins.index(i64::MAX / 2), bins.expected.len() - 1);
             assert_eq!(bins.index(0), bins.expected.len() / 2);
         }
-        assert!((Law::of(10.0).beyond(30) - 0.0031).abs() < 2e-4);
+        assert!((ExactDistribution::new(10.0).tail_probability(30) - 0.0031).abs() < 2e-4);
     }
 
     #[test]

@@ -7,10 +7,10 @@ use statrs::distribution::{Binomial, Discrete, DiscreteCDF};
 use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
 
-use super::moments::Products;
+use super::moments::CorrelationSums;
 use super::records::{Record, norm};
 use super::report::Check;
-use super::runner::{FAINT, Runner, Stream};
+use super::runner::{FAINT_NOISE_MULTIPLIER, Runner, Stream};
 use super::setting::Setting;
 use super::statistics::chi_square_upper_p;
 
@@ -18,76 +18,84 @@ use super::statistics::chi_square_upper_p;
 const NODES: usize = 4;
 
 /// Expected number of sampled background records per node.
-const DRAWN: f64 = 12.0;
+const EXPECTED_BATCH_SIZE: f64 = 12.0;
 
 /// Minimum expected number of times that a canary is sampled during the check.
-const CANARY_DRAWN: f64 = 300.0;
+const MIN_CANARY_INCLUSIONS: f64 = 300.0;
 
 /// Maximum number of rounds at any sampling rate.
-const MOST_ROUNDS: u64 = 50_000;
+const MAX_ROUNDS: u64 = 50_000;
 
 /// Sampling rate to test if the job's own rate is 1.
-const IF_ALL: f64 = 0.5;
+const FALLBACK_SAMPLING_RATE: f64 = 0.5;
 
 /// Minimum expected batches per bin of the chi-square test.
-const LEAST_IN_A_BIN: f64 = 30.0;
+const MIN_EXPECTED_PER_BIN: f64 = 30.0;
 
 /// The records sampled at one node in one release.
 #[derive(Debug, Clone, Copy, Default)]
 struct SampledUnits {
-    crowd: u64,
+    background: u64,
     canary: bool,
 }
 
 impl Runner<'_> {
     /// Checks batch sizes, inclusion probability and independence.
-    pub(super) fn sampling(&mut self, checks: &mut Vec<Check>) -> Result<(), SimulationError> {
+    pub(super) fn check_sampling(
+        &mut self,
+        checks: &mut Vec<Check>,
+    ) -> Result<(), SimulationError> {
         let q = match self.subject.release().parameters.sampling_rate {
             q if q < 1.0 => q,
-            _ => IF_ALL,
+            _ => FALLBACK_SAMPLING_RATE,
         };
-        let crowd = (DRAWN / q).ceil().clamp(20.0, 20_000.0) as usize;
+        let background = (EXPECTED_BATCH_SIZE / q).ceil().clamp(20.0, 20_000.0) as usize;
         let honest = usize::from(self.subject.release().honest_survivors);
         let nodes = honest.min(NODES);
-        let mut setting = self.subject.fine()?.laboratory(2 * NODES, crowd + 1, q, FAINT)?;
-        let tables = (0..nodes).map(|node| table(&setting, node, crowd));
+        let mut setting = self.subject.with_fine_resolution()?.probe_setting(
+            2 * NODES,
+            background + 1,
+            q,
+            FAINT_NOISE_MULTIPLIER,
+        )?;
+        let tables = (0..nodes).map(|node| table(&setting, node, background));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
         let steps = steps(&mut setting)?;
-        let wanted = (CANARY_DRAWN / (q * nodes as f64)).ceil() as u64;
-        let rounds = wanted.max(self.effort.sampling).min(MOST_ROUNDS);
+        let wanted = (MIN_CANARY_INCLUSIONS / (q * nodes as f64)).ceil() as u64;
+        let rounds = wanted.max(self.effort.sampling).min(MAX_ROUNDS);
 
-        let mut sizes = vec![0_u64; crowd + 1];
+        let mut sizes = vec![0_u64; background + 1];
         let (mut outside, mut included) = (0_u64, 0_u64);
-        let (mut together, mut apart, mut next) =
-            (Products::default(), Products::default(), Products::default());
+        let (mut across_records, mut across_nodes, mut across_rounds) =
+            (CorrelationSums::default(), CorrelationSums::default(), CorrelationSums::default());
         let mut before = [SampledUnits::default(); NODES];
-        let mean = q * crowd as f64;
+        let mean = q * background as f64;
         for round in 0..rounds {
             if round.is_multiple_of(256) {
                 (self.progress)("sampling", round, rounds);
             }
             let seed = self.seed(Stream::Sampling, 0, round);
             let release = setting.release_sum(self.mechanism, &tables, seed)?;
-            let release = setting.turned_back(&release);
+            let release = setting.unrotate(&release);
             let mut now = [SampledUnits::default(); NODES];
             for node in 0..nodes {
-                let Some(sampled) = read(&release, &steps, node) else {
+                let Some(sampled) = decode_sample(&release, &steps, node) else {
                     outside += 1;
                     continue;
                 };
-                match sizes.get_mut(sampled.crowd as usize) {
+                match sizes.get_mut(sampled.background as usize) {
                     Some(count) => *count += 1,
                     None => outside += 1,
                 }
                 included += u64::from(sampled.canary);
-                let (size, canary) = (sampled.crowd as f64 - mean, centred(sampled.canary, q));
-                together.add(canary, size);
+                let (size, canary) = (sampled.background as f64 - mean, centred(sampled.canary, q));
+                across_records.add(canary, size);
                 if round > 0 {
-                    next.add(before[node].crowd as f64 - mean, size);
-                    next.add(centred(before[node].canary, q), canary);
+                    across_rounds.add(before[node].background as f64 - mean, size);
+                    across_rounds.add(centred(before[node].canary, q), canary);
                 }
-                if let Some(other) = node.checked_sub(1).map(|other| now[other].crowd as f64) {
-                    apart.add(other - mean, size);
+                if let Some(other) = node.checked_sub(1).map(|other| now[other].background as f64) {
+                    across_nodes.add(other - mean, size);
                 }
                 now[node] = sampled;
             }
@@ -101,26 +109,30 @@ impl Runner<'_> {
             Some(0.0),
             format!("sums of {draws} that no sample explains"),
         ));
-        let p = sizes_p(&sizes, crowd as u64, q);
+        let p = sizes_p(&sizes, background as u64, q);
         let what = format!("p-value of batch sizes against Poisson sampling at rate {q}");
         checks.push(Check::p_value("sampling.sizes", p, what));
         let p = included_p(included, draws, q);
         checks.push(Check::p_value("sampling.inclusion", p, "p-value of how often a canary is in"));
-        let p = together.p();
+        let p = across_records.p_value();
         checks.push(Check::p_value("sampling.records", p, "p-value: a canary and the rest"));
-        let p = next.p();
+        let p = across_rounds.p_value();
         checks.push(Check::p_value("sampling.rounds", p, "p-value: successive rounds"));
         if nodes > 1 {
-            checks.push(Check::p_value("sampling.nodes", apart.p(), "p-value: two nodes"));
+            checks.push(Check::p_value(
+                "sampling.nodes",
+                across_nodes.p_value(),
+                "p-value: two nodes",
+            ));
         }
         Ok(())
     }
 }
 
 /// Builds a node's table. Its background records set one input, and its canary sets another.
-fn table(setting: &Setting, node: usize, crowd: usize) -> Result<Dataset, SimulationError> {
-    let record = |input| Record::of_laboratory(2 * NODES, input, 1.0, false);
-    let mut records = vec![record(node); crowd];
+fn table(setting: &Setting, node: usize, background: usize) -> Result<Dataset, SimulationError> {
+    let record = |input| Record::for_probe(2 * NODES, input, 1.0, false);
+    let mut records = vec![record(node); background];
     records.push(record(NODES + node));
     setting.dataset(&records)
 }
@@ -130,7 +142,7 @@ fn steps(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
     let (scale, clip) = (setting.operation.scale(), setting.operation.clip_norm());
     let mut steps = Vec::new();
     for input in 0..2 * NODES {
-        let record = Record::of_laboratory(2 * NODES, input, 1.0, false);
+        let record = Record::for_probe(2 * NODES, input, 1.0, false);
         let gradient = setting.gradient(&record)?;
         let factor = (clip / norm(&gradient)).min(1.0);
         steps.push(gradient.get(input).map_or(0.0, |g| scale * factor * g));
@@ -139,7 +151,7 @@ fn steps(setting: &mut Setting) -> Result<Vec<f64>, SimulationError> {
 }
 
 /// Recovers a node's sample from a release. Returns `None` if no whole number of records explains the sum.
-fn read(release: &[f64], steps: &[f64], node: usize) -> Option<SampledUnits> {
+fn decode_sample(release: &[f64], steps: &[f64], node: usize) -> Option<SampledUnits> {
     let count = |input: usize| -> Option<u64> {
         let count = release.get(input)? / steps.get(input)?;
         let whole = count.round();
@@ -148,7 +160,7 @@ fn read(release: &[f64], steps: &[f64], node: usize) -> Option<SampledUnits> {
         near.then_some(whole as u64)
     };
     let canary = count(NODES + node)?;
-    (canary <= 1).then_some(SampledUnits { crowd: count(node)?, canary: canary == 1 })
+    (canary <= 1).then_some(SampledUnits { background: count(node)?, canary: canary == 1 })
 }
 
 fn centred(included: bool, q: f64) -> f64 {
@@ -157,15 +169,15 @@ fn centred(included: bool, q: f64) -> f64 {
 
 /// Chi-square p-value of batch sizes against the binomial law; neighbouring sizes share a bin where
 /// few are expected.
-fn sizes_p(counts: &[u64], crowd: u64, q: f64) -> f64 {
-    let Ok(law) = Binomial::new(q, crowd) else { return 0.0 };
+fn sizes_p(counts: &[u64], background: u64, q: f64) -> f64 {
+    let Ok(law) = Binomial::new(q, background) else { return 0.0 };
     let total = counts.iter().sum::<u64>() as f64;
     let mut bins: Vec<(f64, f64)> = Vec::new();
     let (mut expected, mut seen) = (0.0, 0.0);
     for (size, count) in counts.iter().enumerate() {
         expected += total * law.pmf(size as u64);
         seen += *count as f64;
-        if expected >= LEAST_IN_A_BIN {
+        if expected >= MIN_EXPECTED_PER_BIN {
             bins.push((expected, seen));
             (expected, seen) = (0.0, 0.0);
         }
@@ -215,12 +227,12 @@ mod tests {
         let steps = [50.0; 2 * NODES];
         let mut release = [0.0; 2 * NODES + 1];
         (release[1], release[NODES + 1]) = (349.0, 52.0);
-        let sampled = read(&release, &steps, 1).unwrap();
-        assert!(sampled.crowd == 7 && sampled.canary);
+        let sampled = decode_sample(&release, &steps, 1).unwrap();
+        assert!(sampled.background == 7 && sampled.canary);
         for (place, bad) in [(1, 325.0), (1, -50.0), (NODES + 1, 100.0), (NODES + 1, 25.0)] {
             let mut changed = release;
             changed[place] = bad;
-            assert!(read(&changed, &steps, 1).is_none(), "{place} {bad}");
+            assert!(decode_sample(&changed, &steps, 1).is_none(), "{place} {bad}");
         }
     }
 }

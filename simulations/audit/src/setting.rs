@@ -13,22 +13,22 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, PrivacyMo
 use tributary_job::{JobSpec, ModelState, OperationPlan, Plan, family};
 use tributary_training::{Batch, Rows, Trainer};
 
-use super::mechanism::{Call, Mechanism, Seed};
-use super::records::{Record, norm, table};
+use super::mechanism::{Mechanism, MechanismCall, Seed};
+use super::records::{Record, build_dataset, norm};
 
 /// Distance of an extreme cell from the mean, in standard deviations. This is the maximum that a node allows.
-const EXTREME: f32 = 6.0;
+const EXTREME_Z_SCORE: f32 = 6.0;
 
 /// Number of extreme records from which the canary is chosen.
 const CANDIDATES: usize = 64;
 
 /// Maximum clip norm of the probe model: its canaries' gradients have a norm of about 3 and must be
 /// clipped. The scale follows from the clip norm, so noise over sensitivity does not depend on it.
-const LABORATORY_CLIP: f64 = 1.0;
+const MAX_PROBE_CLIP_NORM: f64 = 1.0;
 
 /// Resolution (integer units per root-mean-square coordinate) for reading a sum through compact encoding. It equals
 /// that of the wide encoding.
-const FINE: f64 = 100.0;
+const FINE_RESOLUTION: f64 = 100.0;
 
 /// A job to audit.
 #[derive(Debug, Clone)]
@@ -51,7 +51,7 @@ pub struct Setting {
     noise: Option<DiscreteGaussian>,
     trainer: Box<dyn Trainer>,
     data: DataSpec,
-    nobody: Dataset,
+    empty_dataset: Dataset,
 }
 
 impl Subject {
@@ -68,7 +68,7 @@ impl Subject {
             let text = "privacy.mode: the audit covers the mode \"record\" only";
             return Err(SimulationError::Settings(text.into()));
         }
-        let job = job.settled(declared);
+        let job = job.with_resolved_defaults(declared);
         let plan = Plan::expected(&job, declared, false).map_err(SimulationError::settings)?;
         let release = plan.main().release().cloned();
         let release = release
@@ -96,8 +96,8 @@ impl Subject {
     ///
     /// # Errors
     /// If no valid plan can be derived.
-    pub(super) fn fine(&self) -> Result<Self, SimulationError> {
-        if self.is_compact() { self.compact(FINE) } else { Ok(self.clone()) }
+    pub(super) fn with_fine_resolution(&self) -> Result<Self, SimulationError> {
+        if self.is_compact() { self.compact(FINE_RESOLUTION) } else { Ok(self.clone()) }
     }
 
     /// The job.
@@ -132,7 +132,7 @@ impl Subject {
     ///
     /// # Errors
     /// If no valid plan can be derived.
-    pub fn laboratory(
+    pub fn probe_setting(
         &self,
         inputs: usize,
         records: usize,
@@ -147,7 +147,7 @@ impl Subject {
             (0..inputs).map(numeric).collect(),
         );
         job.model = ModelSpec::Mlp(family::Mlp { hidden: Vec::new() });
-        job.privacy.clip_norm = job.privacy.clip_norm.min(LABORATORY_CLIP);
+        job.privacy.clip_norm = job.privacy.clip_norm.min(MAX_PROBE_CLIP_NORM);
         let declared: Vec<u64> = self.declared.iter().map(|n| (*n).max(records as u64)).collect();
         Setting::derive(job, &declared, self.trainer, rate, noise_multiplier)
     }
@@ -168,7 +168,7 @@ impl Setting {
         job.privacy.sampling_rate = rate;
         let plan = Plan::expected(&job, declared, false).map_err(SimulationError::settings)?;
         let mut state = plan.initial_state(&job.training);
-        state.normalisation.inverse_sd.fill(EXTREME);
+        state.normalisation.inverse_sd.fill(EXTREME_Z_SCORE);
         let release = plan.main().release().cloned();
         let release = release
             .ok_or_else(|| SimulationError::settings("the training release has no noise"))?;
@@ -179,7 +179,7 @@ impl Setting {
             state,
             release,
             trainer: trainers::make(trainer, (&job.model, &job.data), &Assets::none())?,
-            nobody: table(&job.data, &[])?,
+            empty_dataset: build_dataset(&job.data, &[])?,
             data: job.data,
         })
     }
@@ -194,7 +194,7 @@ impl Setting {
     ///
     /// # Errors
     /// From the accountant.
-    pub fn accountant(&self, delta: f64) -> Result<f64, SimulationError> {
+    pub fn accounted_epsilon(&self, delta: f64) -> Result<f64, SimulationError> {
         let curve = self.release.rdp().map_err(SimulationError::settings)?;
         Ok(tributary_dp::epsilon(&curve, delta).map_err(SimulationError::settings)?.epsilon)
     }
@@ -209,7 +209,7 @@ impl Setting {
     /// Returns the maximum L2 distance, in integer units, by which one record may move the mean of many releases. This
     /// is the sensitivity, less compact encoding's allowance for rounding, which averages out.
     #[must_use]
-    pub fn reach(&self) -> f64 {
+    pub fn max_mean_shift(&self) -> f64 {
         let Self { operation, release, .. } = self;
         let unit = operation.scale() * operation.clip_norm();
         let error = release.parameters.effective_float_error().unwrap_or_default();
@@ -221,17 +221,17 @@ impl Setting {
 
     /// Applies compact encoding's rotation, if any, to a vector over the model's parameters.
     #[must_use]
-    pub fn turned(&self, vector: &[f64]) -> Vec<f64> {
-        let mut turned = vector.to_vec();
+    pub fn rotate(&self, vector: &[f64]) -> Vec<f64> {
+        let mut rotated = vector.to_vec();
         if let Some(rotation) = self.operation.rotation(self.state.completed) {
-            rotation.forward(&mut turned);
+            rotation.forward(&mut rotated);
         }
-        turned
+        rotated
     }
 
     /// Inverts compact encoding's rotation, if any, on a release.
     #[must_use]
-    pub fn turned_back(&self, release: &[i64]) -> Vec<f64> {
+    pub fn unrotate(&self, release: &[i64]) -> Vec<f64> {
         let mut values: Vec<f64> = release.iter().map(|v| *v as f64).collect();
         if let Some(rotation) = self.operation.rotation(self.state.completed) {
             rotation.inverse(&mut values);
@@ -258,12 +258,12 @@ impl Setting {
         nodes: &[Dataset],
         seed: Seed,
     ) -> Result<Vec<i64>, SimulationError> {
-        let Self { operation, state, noise, trainer, nobody, .. } = self;
+        let Self { operation, state, noise, trainer, empty_dataset, .. } = self;
         let mut sum = vec![0_i64; operation.vector_len as usize];
         for node in 0..self.honest {
-            let data = nodes.get(node).unwrap_or(nobody);
+            let data = nodes.get(node).unwrap_or(empty_dataset);
             let seed = Seed { node: node as u32, ..seed };
-            let call = Call { operation, data, state, noise: noise.as_ref(), seed };
+            let call = MechanismCall { operation, data, state, noise: noise.as_ref(), seed };
             let lanes = mechanism.vector(&call, trainer.as_mut())?;
             if lanes.len() != sum.len() {
                 let text = format!("a vector of {} lanes, the plan has {}", lanes.len(), sum.len());
@@ -279,7 +279,7 @@ impl Setting {
     /// # Errors
     /// If they do not fit the job.
     pub fn dataset(&self, records: &[Record]) -> Result<Dataset, SimulationError> {
-        table(&self.data, records)
+        build_dataset(&self.data, records)
     }
 
     /// A record with every cell at a bound of its column, drawn at random.
@@ -293,7 +293,9 @@ impl Setting {
     /// From the trainer.
     pub fn gradient(&mut self, record: &Record) -> Result<Vec<f64>, SimulationError> {
         let data = self.dataset(std::slice::from_ref(record))?;
-        self.over_all(&data, |trainer, parameters, batch| trainer.gradient_sum(parameters, batch))
+        self.on_full_batch(&data, |trainer, parameters, batch| {
+            trainer.gradient_sum(parameters, batch)
+        })
     }
 
     /// The clipped gradients of all records, summed, length d, in real units.
@@ -302,7 +304,7 @@ impl Setting {
     /// From the trainer.
     pub fn clipped_sum(&mut self, data: &Dataset) -> Result<Vec<f64>, SimulationError> {
         let clip = self.operation.clip_norm();
-        self.over_all(data, |trainer, parameters, batch| {
+        self.on_full_batch(data, |trainer, parameters, batch| {
             Ok(trainer.clipped_gradient_sum(parameters, batch, clip)?.sum)
         })
     }
@@ -329,7 +331,7 @@ impl Setting {
         }
     }
 
-    fn over_all<T>(
+    fn on_full_batch<T>(
         &mut self,
         data: &Dataset,
         compute: impl FnOnce(
@@ -341,7 +343,7 @@ impl Setting {
         let all: Vec<u32> = (0..data.len() as u32).collect();
         let mut features = Vec::new();
         data.features(&all, &self.state.normalisation, &mut features);
-        let labels = data.learned(&all, &self.state.normalisation);
+        let labels = data.training_targets(&all, &self.state.normalisation);
         let rows = Rows::new(&features, data.input_width())?;
         let batch = Batch::new(rows, &labels)?;
         Ok(compute(self.trainer.as_mut(), &self.state.parameters, &batch)?)
@@ -350,7 +352,7 @@ impl Setting {
 
 /// Returns a generator for the audit's own choices, independent of every mechanism's randomness.
 #[must_use]
-pub fn choices(seed: u64, check: u32) -> ChaCha20Rng {
+pub fn audit_rng(seed: u64, check: u32) -> ChaCha20Rng {
     let own = Seed { audit: seed, check, world: u32::MAX, round: u64::MAX, node: u32::MAX };
     ChaCha20Rng::from_seed(own.key())
 }

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::own_tables::TableFile;
 use tributary_job::draft::{
-    Ask, DEFAULT_FAMILY, Decision, Draft, FAMILIES, Kind, Target, Topic, between_events,
-    usual_delta,
+    Ask, DEFAULT_FAMILY, Decision, Draft, FAMILIES, Kind, Target, Topic, default_delta,
+    intervals_from_events,
 };
 use tributary_job::spec::{BoundsFrom, FeatureSpec};
 
@@ -50,12 +50,12 @@ impl Drafting<'_> {
         let (options, roles, rows) = (self.options, self.roles, self.columns.rows);
         let (target, outcomes) = self.target(ask)?;
         let site = roles.site.map(|at| &self.columns.all[at]);
-        let agencies = agencies(site, rows).map_err(|problem| self.refused(&problem))?;
+        let agencies = agencies(site, rows).map_err(|problem| self.table_error(&problem))?;
         self.plan.decisions.extend(site.and_then(|site| merged_sites(site, agencies.len())));
         let person = roles.person.map(|at| &self.columns.all[at]);
         person.into_iter().for_each(|person| self.plan.require_value(person));
         let person = person.map(|person| person.name.clone());
-        let delta = usual_delta(rows);
+        let delta = default_delta(rows);
         let family = options.family.clone().unwrap_or_else(|| DEFAULT_FAMILY.to_owned());
         let mut threshold = self.threshold();
         if options.keep_all && rows < TINY_TABLE && roles.person.is_none() {
@@ -92,7 +92,7 @@ impl Drafting<'_> {
     }
 
     /// An error about the table.
-    pub fn refused(&self, problem: &str) -> SimulationError {
+    pub fn table_error(&self, problem: &str) -> SimulationError {
         SimulationError::Data(format!("{}: {problem}", self.options.table.display()))
     }
 
@@ -124,21 +124,22 @@ impl Drafting<'_> {
         };
         let found =
             label::target(&mut self.columns.all[roles.target], request, &mut self.plan, ask);
-        let (mut target, outcomes) = found.map_err(|problem| self.refused(&problem))?;
+        let (mut target, outcomes) = found.map_err(|problem| self.table_error(&problem))?;
         for (role, at) in
             [(FollowUp::Duration, roles.duration), (FollowUp::Exposure, roles.exposure)]
         {
             let Some(at) = at else { continue };
             let prepared =
                 role.prepare(&mut self.columns.all[at], roles.kept.contains(&at), &mut self.plan);
-            let longest = prepared.map_err(|problem| self.refused(&problem))?.max;
+            let longest = prepared.map_err(|problem| self.table_error(&problem))?.max;
             if role == FollowUp::Duration {
                 let [label, duration] =
                     [roles.target, at].map(|at| self.columns.all[at].name.as_str());
-                let mut times = times::of_events(self.file, (label, &target), duration)?;
+                let mut times = times::read_event_times(self.file, (label, &target), duration)?;
                 times.retain(|time| *time <= longest);
-                let timed = target.at_time(duration, between_events(times));
-                target = timed.map_err(|why| self.refused(&format!("column {label:?} {why}")))?;
+                let timed = target.with_duration(duration, intervals_from_events(times));
+                target =
+                    timed.map_err(|why| self.table_error(&format!("column {label:?} {why}")))?;
             }
         }
         let column = &self.columns.all[roles.target];
@@ -193,7 +194,7 @@ impl Drafting<'_> {
         if features.is_empty() {
             let reasons: String =
                 left_out.iter().map(|(name, reason)| format!("\n  {name:?} {reason}")).collect();
-            return Err(self.refused(&format!(
+            return Err(self.table_error(&format!(
                 "nothing to learn from (--keep COLUMN uses a column anyway):{reasons}"
             )));
         }

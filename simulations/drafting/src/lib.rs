@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use tributary_data::source::table_name;
-use tributary_job::draft::{Ask, Decision, Topic, name_of};
+use tributary_job::draft::{Ask, Decision, Topic, sanitise_name};
 use tributary_process::shell::quoted;
 use tributary_value::terminal::printable;
 
@@ -23,7 +23,7 @@ use self::drafting::Drafting;
 pub use self::options::Options;
 use self::options::{Reading, Roles};
 use self::plan::Plan;
-use self::split::of_scenario;
+use self::split::scenario_text;
 use profile::columns::Columns;
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::own_tables::{
@@ -40,28 +40,28 @@ const MAX_NOTES_PER_TOPIC: usize = 10;
 
 /// The result of `simulate new`.
 #[derive(Debug)]
-pub struct Written {
+pub struct DraftOutput {
     /// The scenario, which names the job beside it.
     pub scenario: PathBuf,
     /// The decisions, as in `decisions.json`.
     pub decisions: Vec<Decision>,
     /// The lines to print.
-    pub told: Vec<String>,
+    pub report_lines: Vec<String>,
 }
 
 /// Writes `job.toml`, `scenario.toml` and `decisions.json`. `ask` is called where a wrong guess would ruin the model.
 ///
 /// # Errors
 /// If the table cannot be read, has no such column or nothing to learn from, a question stays unanswered, or the files exist.
-pub fn write(options: &Options, ask: Ask<'_>) -> Result<Written, SimulationError> {
-    let dataset = name_of(&table_name(&options.table));
+pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationError> {
+    let dataset = sanitise_name(&table_name(&options.table));
     let out = options.out.clone().unwrap_or_else(|| PathBuf::from(format!("tributary-{dataset}")));
     let [job, scenario] = ["job.toml", "scenario.toml"].map(|name| out.join(name));
-    if let Some(there) =
+    if let Some(existing) =
         [&job, &scenario].into_iter().find(|path| path.exists() && !options.replace)
     {
         let text =
-            format!("{} already exists: name another --out, or pass --replace", there.display());
+            format!("{} already exists: name another --out, or pass --replace", existing.display());
         return Err(SimulationError::Settings(text));
     }
     options
@@ -80,7 +80,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<Written, SimulationError
 
     make_folder(&out)?;
     write_file(&job, drafted.job.as_bytes())?;
-    let text = of_scenario(&options.table, &out, drafted.site.as_deref(), &drafted.tables)?;
+    let text = scenario_text(&options.table, &out, drafted.site.as_deref(), &drafted.tables)?;
     write_file(&scenario, text.as_bytes())?;
     write_file(
         &out.join(DECISIONS_FILE),
@@ -95,11 +95,15 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<Written, SimulationError
             other => other,
         });
     }
-    Ok(Written { told: told(&drafted, &job, &scenario), scenario, decisions: drafted.decisions })
+    Ok(DraftOutput {
+        report_lines: report_lines(&drafted, &job, &scenario),
+        scenario,
+        decisions: drafted.decisions,
+    })
 }
 
 /// The contents of the drafted files, for either kind of job.
-struct Drafted {
+struct DraftContents {
     /// The job file.
     job: String,
     /// A phrase that describes the job's task.
@@ -116,7 +120,7 @@ fn draft_prediction(
     file: &TableFile,
     (origin, dataset): (String, String),
     ask: Ask<'_>,
-) -> Result<Drafted, SimulationError> {
+) -> Result<DraftContents, SimulationError> {
     let reader = TextTable::open(file)?;
     let roles = Roles::new(options, &reader)?;
     let names = reader.names().to_vec();
@@ -125,15 +129,15 @@ fn draft_prediction(
     let columns = Columns::read(reader, roles.person, &categories)?;
     let mut drafting = Drafting { options, file, roles: &roles, columns, plan: Plan::new(file) };
     let draft = drafting.draft(origin, dataset, ask)?;
-    let job = draft.to_toml().map_err(|error| drafting.refused(&error.to_string()))?;
+    let job = draft.to_toml().map_err(|error| drafting.table_error(&error.to_string()))?;
     let tables = drafting.plan.tables(&options.tables, &names);
     tables.check().map_err(|problem| {
-        drafting.refused(&format!(
+        drafting.table_error(&format!(
             "too many rare classes or words to leave out; clean the table first ({problem})"
         ))
     })?;
     let (read, left) = (draft.features.len(), draft.left_out.len());
-    Ok(Drafted {
+    Ok(DraftContents {
         job,
         summary: format!(
             "predicts {}; columns read: {read}, left out: {left}",
@@ -151,12 +155,12 @@ fn draft_tuning(
     file: &TableFile,
     base: &str,
     names: (String, String),
-) -> Result<Drafted, SimulationError> {
+) -> Result<DraftContents, SimulationError> {
     // Use an absolute path, because the job file is not in the current directory.
     let folder = Path::new(base).canonicalize().ok().filter(|path| path.is_dir());
     let named = folder.map_or_else(|| base.to_owned(), |path| path.to_string_lossy().into_owned());
     let (draft, site, decisions) = tuning::draft(options, file, named, names)?;
-    Ok(Drafted {
+    Ok(DraftContents {
         job: draft.to_toml(),
         summary: format!("tunes {}", printable(base)),
         agencies: draft.agencies.len(),
@@ -166,7 +170,7 @@ fn draft_tuning(
     })
 }
 
-fn told(drafted: &Drafted, job: &Path, scenario: &Path) -> Vec<String> {
+fn report_lines(drafted: &DraftContents, job: &Path, scenario: &Path) -> Vec<String> {
     let decisions = &drafted.decisions;
     let mut notes: HashMap<Topic, usize> = HashMap::new();
     let is_printed = |decision: &&Decision| {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tributary_job::draft::{FAMILIES, Kind, Promise};
+use tributary_job::draft::{EpsilonTarget, FAMILIES, Kind};
 
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::own_tables::TableFormat;
@@ -69,7 +69,7 @@ pub struct Options {
     pub keep_all: bool,
     /// Epsilon of the privacy guarantee, or `none` to train without differential privacy.
     #[arg(long, value_name = "E", default_value_t)]
-    pub epsilon: Promise,
+    pub epsilon: EpsilonTarget,
     /// The model family [default: trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
@@ -114,14 +114,19 @@ impl Roles {
     /// # Errors
     /// If a column does not exist, or two options contradict each other.
     pub fn new(options: &Options, table: &TextTable<'_>) -> Result<Self, SimulationError> {
-        let place = |name: &Option<String>| name.as_ref().map(|name| table.place(name)).transpose();
+        let place =
+            |name: &Option<String>| name.as_ref().map(|name| table.column_index(name)).transpose();
         let mut roles = Self {
-            target: table.place(options.target.as_deref().unwrap_or_default())?,
+            target: table.column_index(options.target.as_deref().unwrap_or_default())?,
             site: place(&options.site)?,
             person: place(&options.person)?,
             duration: place(&options.duration)?,
             exposure: place(&options.exposure)?,
-            kept: options.keep.iter().map(|name| table.place(name)).collect::<Result<_, _>>()?,
+            kept: options
+                .keep
+                .iter()
+                .map(|name| table.column_index(name))
+                .collect::<Result<_, _>>()?,
             readings: vec![Reading::Automatic; table.names().len()],
         };
         let conflict = |name: &str, first: &str, second: &str| {
@@ -148,7 +153,7 @@ impl Roles {
             ("--keep", &options.keep, Reading::Keep),
         ] {
             for name in names {
-                let at = table.place(name)?;
+                let at = table.column_index(name)?;
                 let is_allowed = match (flags[at], reading) {
                     (None, _) => true,
                     (Some(other), Reading::Ignore) => other == flag,
@@ -174,9 +179,7 @@ impl Roles {
             at if at == self.person => Some("identifies the person"),
             at if at == self.duration => Some("holds the follow-up time"),
             at if at == self.exposure => Some("holds the exposure"),
-            site if site == self.site && !self.kept.contains(&at) => {
-                Some("identifies the agency")
-            }
+            site if site == self.site && !self.kept.contains(&at) => Some("identifies the agency"),
             _ => None,
         }
     }

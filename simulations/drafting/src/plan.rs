@@ -27,7 +27,7 @@ impl<'a> Plan<'a> {
 
     /// Adds the mapping rule of a cleaned column.
     pub fn clean(&mut self, column: &str, cleaning: &Cleaning) {
-        let written = self.file.mapping().written().get(column);
+        let written = self.file.mapping().column_formats().get(column);
         if let Some(rule) = cleaning.rule(written.and_then(|format| format.decimal)) {
             self.rules.insert(column.to_owned(), rule.into());
         }
@@ -66,7 +66,7 @@ impl<'a> Plan<'a> {
         for name in names.iter().filter(|name| keys.contains(&column_key(name))) {
             rules.entry(name.clone()).or_insert_with(|| Table::new().into());
         }
-        format.clone().only_where(&self.conditions).with_rules(rules)
+        format.clone().with_row_filter(&self.conditions).with_rules(rules)
     }
 }
 
@@ -90,8 +90,10 @@ pub(super) fn is_one_of<'a>(column: &str, values: impl IntoIterator<Item = &'a V
 /// The expression that is true if a cell of `column` has a value.
 pub(super) fn has_value(column: &Column) -> String {
     let not_empty = format!("not missing({})", reference(&column.name));
-    match column.gaps().next() {
+    match column.missing_markers().next() {
         None => not_empty,
-        Some(_) => format!("{not_empty} and not {}", is_one_of(&column.name, column.gaps())),
+        Some(_) => {
+            format!("{not_empty} and not {}", is_one_of(&column.name, column.missing_markers()))
+        }
     }
 }

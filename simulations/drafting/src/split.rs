@@ -11,7 +11,7 @@ use crate::profile::columns::Column;
 
 /// Maximum number of agencies created from a site column, and minimum rows per agency. Rows of other sites are
 /// distributed among them.
-const SITES: (usize, u64) = (200, 20);
+const SITE_LIMITS: (usize, u64) = (200, 20);
 
 /// A column with more distinct values does not name sites.
 const MAX_SITE_VALUES: usize = 1000;
@@ -35,8 +35,8 @@ fn sites(site: &Column) -> Result<Vec<String>, String> {
             "column {name:?} has too many values for agencies: name one that has fewer"
         ));
     }
-    let large = all.iter().filter(|value| value.rows >= SITES.1).count();
-    let kept = if large < 3 { all.len() } else { large.min(SITES.0) };
+    let large = all.iter().filter(|value| value.rows >= SITE_LIMITS.1).count();
+    let kept = if large < 3 { all.len() } else { large.min(SITE_LIMITS.0) };
     let mut names: Vec<String> =
         all.iter().take(kept).map(|value| agency_name(&value.text)).collect();
     names.sort();
@@ -57,20 +57,20 @@ pub(super) fn merged_sites(site: &Column, agencies: usize) -> Option<Decision> {
     let text = format!(
         "Column {name:?} has {values} values, which become {agencies} agencies: the rows of sites with fewer than {} rows, or \
          beyond the {} largest, are given to the others. Edit `agencies` in the job to change that.",
-        SITES.1, SITES.0
+        SITE_LIMITS.1, SITE_LIMITS.0
     );
     (values > agencies).then(|| Decision::new(Topic::Rows, name, text))
 }
 
 /// Returns the text of the scenario file, with the table's path relative to the scenario's folder.
-pub(super) fn of_scenario(
+pub(super) fn scenario_text(
     table: &Path,
     out: &Path,
     site: Option<&str>,
     tables: &TableFormat,
 ) -> Result<String, SimulationError> {
-    let whole = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
-    let table = toml::Value::from(relative(&whole(table)?, &whole(out)?));
+    let absolute = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
+    let table = toml::Value::from(relative(&absolute(table)?, &absolute(out)?));
     let mut text = format!(
         "# `simulate run scenario.toml --out results` trains the job with these records.\njob = \"job.toml\"\nseed = \
          1\n\n[partition]\ntable = {table}\n"

@@ -2,10 +2,10 @@
 //!
 //! The job names columns only, so nothing in it depends on the texts.
 
-use tributary_federation::error::{SimulationError, some_of};
+use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::own_tables::TableFile;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_job::draft::{Decision, Texts, Topic, TuningDraft, usual_delta};
+use tributary_job::draft::{Decision, Texts, Topic, TuningDraft, default_delta};
 
 use crate::options::Options;
 use crate::profile::columns::Columns;
@@ -28,7 +28,9 @@ pub(super) fn draft(
         |problem: String| SimulationError::Data(format!("{}: {problem}", options.table.display()));
     let mut table = TextTable::open(file)?;
     let named = |table: &TextTable<'_>, name: &Option<String>| {
-        name.as_ref().map(|name| table.place(name).map(|at| table.names()[at].clone())).transpose()
+        name.as_ref()
+            .map(|name| table.column_index(name).map(|at| table.names()[at].clone()))
+            .transpose()
     };
     let (site, person) = (named(&table, &options.site)?, named(&table, &options.person)?);
     let target = named(&table, &options.target)?;
@@ -47,7 +49,7 @@ pub(super) fn draft(
             .with_option("--target", "COLUMN"),
     ];
     decisions.extend(site.as_ref().and_then(|site| merged_sites(site, agencies.len())));
-    let (context, epsilon, delta) = (options.context, options.epsilon.0, usual_delta(rows));
+    let (context, epsilon, delta) = (options.context, options.epsilon.0, default_delta(rows));
     let draft =
         TuningDraft { origin, dataset, agencies, base, texts, context, person, epsilon, delta };
     Ok((draft, site.map(|site| site.name), decisions))
@@ -60,7 +62,8 @@ fn conversation_columns(table: &mut TextTable<'_>) -> Result<Vec<String>, Simula
     for _ in 0..SAMPLED_ROWS {
         let Some(row) = table.next()? else { break };
         for (at, is_list) in is_list.iter_mut().enumerate() {
-            let rest = row.list(at).unwrap_or(row.whole_text(at)).trim_ascii().strip_prefix(b"[");
+            let rest =
+                row.list(at).unwrap_or(row.untrimmed_text(at)).trim_ascii().strip_prefix(b"[");
             *is_list |= rest.is_some_and(|rest| rest.trim_ascii().starts_with(b"{"));
         }
     }
@@ -87,7 +90,7 @@ fn choose_texts(
     let Some(column) =
         target.or(as_conversation).or_else(|| first(&ANSWERS)).or_else(|| first(&PLAIN))
     else {
-        let names = some_of(names.iter().map(|name| format!("{name:?}")), ", ");
+        let names = join_truncated(names.iter().map(|name| format!("{name:?}")), ", ");
         return Err(format!(
             "name the column with the texts, answers or conversations with --target; there are {names}. Conversations are \
              lists of messages in JSON lines, or JSON text in any other format"

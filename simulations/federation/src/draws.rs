@@ -6,8 +6,9 @@
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 
-/// Feistel rounds of [`place`]. With this many, no pair of indices is grouped together more often than another.
-const ROUNDS: u64 = 8;
+/// Feistel rounds of [`permuted_index`]. With this many, no pair of indices is grouped together more often than
+/// another.
+const FEISTEL_ROUNDS: u64 = 8;
 
 /// A generator for one purpose.
 pub fn stream(seed: u64, purpose: &str, numbers: &[u64]) -> ChaCha20Rng {
@@ -27,20 +28,20 @@ pub fn normal(rng: &mut ChaCha20Rng) -> f64 {
 }
 
 /// Returns a uniform integer below `count`, or 0 if `count` is 0.
-pub fn below(rng: &mut ChaCha20Rng, count: usize) -> usize {
+pub fn uniform_below(rng: &mut ChaCha20Rng, count: usize) -> usize {
     ((u128::from(rng.next_u64()) * count as u128) >> 64) as usize
 }
 
 /// Puts items into a random order.
 pub fn shuffle<T>(items: &mut [T], rng: &mut ChaCha20Rng) {
     for at in (1..items.len()).rev() {
-        items.swap(at, below(rng, at + 1));
+        items.swap(at, uniform_below(rng, at + 1));
     }
 }
 
 /// A standard normal variate (Box and Muller 1958).
 pub(crate) fn gaussian(rng: &mut ChaCha20Rng) -> f64 {
-    let radius = (-2.0 * above_zero(rng).ln()).sqrt();
+    let radius = (-2.0 * uniform_positive(rng).ln()).sqrt();
     radius * (std::f64::consts::TAU * uniform(rng)).cos()
 }
 
@@ -56,15 +57,15 @@ pub(crate) fn dirichlet(parameters: &[f64], rng: &mut ChaCha20Rng) -> Vec<f64> {
 /// Returns the position of `at` in the random permutation of `0..count` that `key` selects, without building the
 /// permutation. Uses a Feistel network over the next even number of bits, with cycle walking (Black and Rogaway 2002,
 /// "Ciphers with arbitrary finite domains").
-pub fn place(at: usize, count: usize, key: u64) -> usize {
+pub fn permuted_index(at: usize, count: usize, key: u64) -> usize {
     let last = count.saturating_sub(1);
     let half = (usize::BITS - last.max(1).leading_zeros()).div_ceil(2);
     let (mut value, mask) = (at.min(last) as u64, (1u64 << half) - 1);
     loop {
         let (mut left, mut right) = (value >> half, value & mask);
-        for round in 1..=ROUNDS {
+        for round in 1..=FEISTEL_ROUNDS {
             let key = key.wrapping_add(round.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            (left, right) = (right, left ^ (mixed(key ^ mixed(right + 1)) & mask));
+            (left, right) = (right, left ^ (mix_bits(key ^ mix_bits(right + 1)) & mask));
         }
         value = left << half | right;
         if value < count.max(1) as u64 {
@@ -74,7 +75,7 @@ pub fn place(at: usize, count: usize, key: u64) -> usize {
 }
 
 /// Mixes the bits of `number` with the finaliser of SplitMix64 (Steele, Lea and Flood 2014).
-fn mixed(number: u64) -> u64 {
+fn mix_bits(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     number ^ (number >> 31)
@@ -84,21 +85,21 @@ fn mixed(number: u64) -> u64 {
 /// variables"). For small shapes the variate itself would underflow.
 fn log_gamma_variate(shape: f64, rng: &mut ChaCha20Rng) -> f64 {
     if shape < 1.0 {
-        return log_gamma_variate(shape + 1.0, rng) + above_zero(rng).ln() / shape;
+        return log_gamma_variate(shape + 1.0, rng) + uniform_positive(rng).ln() / shape;
     }
     let d = shape - 1.0 / 3.0;
     let c = 1.0 / (9.0 * d).sqrt();
     loop {
         let x = gaussian(rng);
         let v = (1.0 + c * x).powi(3);
-        if v > 0.0 && above_zero(rng).ln() < 0.5 * x * x + d - d * v + d * v.ln() {
+        if v > 0.0 && uniform_positive(rng).ln() < 0.5 * x * x + d - d * v + d * v.ln() {
             return (d * v).ln();
         }
     }
 }
 
 /// Uniform in `(0, 1]`.
-fn above_zero(rng: &mut ChaCha20Rng) -> f64 {
+fn uniform_positive(rng: &mut ChaCha20Rng) -> f64 {
     1.0 - uniform(rng)
 }
 
@@ -123,9 +124,12 @@ mod tests {
         assert_ne!(items, (0..50).collect::<Vec<_>>());
         items.sort_unstable();
         assert_eq!(items, (0..50).collect::<Vec<_>>());
-        assert!((0..1000).all(|_| below(&mut rng, 3) < 3) && below(&mut rng, 0) == 0);
+        assert!(
+            (0..1000).all(|_| uniform_below(&mut rng, 3) < 3) && uniform_below(&mut rng, 0) == 0
+        );
         for count in [1, 2, 3, 5, 12, 70, 1000] {
-            let mut places: Vec<usize> = (0..count).map(|at| place(at, count, 12_345)).collect();
+            let mut places: Vec<usize> =
+                (0..count).map(|at| permuted_index(at, count, 12_345)).collect();
             places.sort_unstable();
             assert_eq!(places, (0..count).collect::<Vec<_>>());
         }
@@ -137,7 +141,8 @@ mod tests {
         let mut keys = stream(4, "test", &[]);
         let keys: Vec<u64> = (0..4000).map(|_| keys.next_u64()).collect();
         for (a, b) in [(0, 1), (0, 11), (5, 6)] {
-            let together = |key: &&u64| place(a, 12, **key) % 3 == place(b, 12, **key) % 3;
+            let together =
+                |key: &&u64| permuted_index(a, 12, **key) % 3 == permuted_index(b, 12, **key) % 3;
             let share = keys.iter().filter(together).count() as f64 / keys.len() as f64;
             assert!((share - 3.0 / 11.0).abs() < 0.03, "{a} and {b}: {share}");
         }

@@ -122,13 +122,16 @@ impl From<TrainerError> for SimulationError {
 }
 
 /// Maximum number of list items in a message.
-const TOLD: usize = 6;
+const MAX_LISTED_ITEMS: usize = 6;
 
 /// Joins the first items of a list, and appends "and others" if there are more.
-pub fn some_of<S: Borrow<str>>(items: impl IntoIterator<Item = S>, between: &str) -> String {
+pub fn join_truncated<S: Borrow<str>>(
+    items: impl IntoIterator<Item = S>,
+    separator: &str,
+) -> String {
     let mut items = items.into_iter();
-    let told = items.by_ref().take(TOLD).collect::<Vec<S>>().join(between);
-    told + if items.next().is_some() { " and others" } else { "" }
+    let joined = items.by_ref().take(MAX_LISTED_ITEMS).collect::<Vec<S>>().join(separator);
+    joined + if items.next().is_some() { " and others" } else { "" }
 }
 
 /// Reads a text file.
@@ -137,7 +140,7 @@ pub fn read_text(path: &Path) -> Result<String, SimulationError> {
 }
 
 /// Serialises a value as pretty-printed JSON with a final newline.
-pub fn json(value: &impl serde::Serialize) -> Result<Vec<u8>, SimulationError> {
+pub fn to_json_bytes(value: &impl serde::Serialize) -> Result<Vec<u8>, SimulationError> {
     let text = serde_json::to_string_pretty(value).map_err(SimulationError::settings)?;
     Ok((text + "\n").into_bytes())
 }

@@ -31,7 +31,7 @@ impl Evidence {
     /// # Errors
     /// From the file system.
     pub fn write(&self, dir: &Path) -> Result<RunDir, SimulationError> {
-        let run = RunDir::at(dir);
+        let run = RunDir::new(dir);
         make_folder(&dir.join(SUMS))?;
         let mut record = self.record.join("\n");
         record.push('\n');

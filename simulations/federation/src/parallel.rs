@@ -37,19 +37,19 @@ pub(crate) fn map_with<W: Send, I: Send, T: Send>(
     } else {
         let queue = Mutex::new(items.into_iter());
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-        let (answers, answered) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         std::thread::scope(|scope| {
             for worker in &mut workers[..threads] {
-                let (next, work, answers) = (&next, &work, answers.clone());
+                let (next, work, sender) = (&next, &work, sender.clone());
                 scope.spawn(move || {
                     while let Some((at, item)) = next() {
                         // The receiver outlives all workers, so sending cannot fail.
-                        let _ = answers.send((at, work(worker, item)));
+                        let _ = sender.send((at, work(worker, item)));
                     }
                 });
             }
-            drop(answers);
-            answered.into_iter().for_each(keep);
+            drop(sender);
+            receiver.into_iter().for_each(keep);
         });
     }
     results.sort_by_key(|(at, _)| *at);

@@ -14,7 +14,7 @@ use tributary_model_files::description::ModelDescription;
 use tributary_training::compute::Device;
 use tributary_training::remote::{self, Library, Process, Program, RemoteTrainer};
 use tributary_training::trainers::{Machine, transformers};
-use tributary_training::{Compute, Trainer, trainers, writing};
+use tributary_training::{Compute, Trainer, generation, trainers};
 
 pub use tributary_training::TrainerKind;
 
@@ -22,7 +22,7 @@ use crate::error::SimulationError;
 use crate::parallel::cores;
 
 /// Timeout of one call. It is long because the user can interrupt a simulation.
-const PATIENCE: Duration = Duration::from_secs(24 * 3600);
+const CALL_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Processes of the transformers trainer on the CPU.
 const MAX_PYTHON_PROCESSES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
@@ -41,16 +41,16 @@ struct Programs {
 static PROGRAMS: Mutex<Option<Programs>> = Mutex::new(None);
 
 /// The proxy program that replaces the trainer program, and its number of concurrent instances.
-static ELSEWHERE: OnceLock<(PathBuf, NonZeroUsize)> = OnceLock::new();
+static PROXY: OnceLock<(PathBuf, NonZeroUsize)> = OnceLock::new();
 
 /// Uses `program`, which forwards calls to other machines, for all later trainers, with `count` concurrent instances.
-pub fn train_elsewhere(program: &Path, count: NonZeroUsize) {
-    ELSEWHERE.get_or_init(|| (program.to_owned(), count));
+pub fn use_proxy(program: &Path, count: NonZeroUsize) {
+    PROXY.get_or_init(|| (program.to_owned(), count));
 }
 
 /// Returns the number of concurrent trainers for a model: the core count, or the capacity of the remote machines.
-pub fn at_once(model: &ModelSpec) -> NonZeroUsize {
-    match ELSEWHERE.get() {
+pub fn concurrency(model: &ModelSpec) -> NonZeroUsize {
+    match PROXY.get() {
         Some((_, count)) if trainers::needs_program(model) => *count,
         _ => cores(),
     }
@@ -66,13 +66,14 @@ pub fn configure(compute: Compute) -> Result<(), String> {
     if compute.device == Device::Cuda {
         let machine = machine(TrainerKind::Auto);
         let has_only_python = machine.has_transformers && !machine.has_libtorch;
-        program(if has_only_python { TRANSFORMERS } else { Library::Libtorch }, None).running()?;
+        program(if has_only_python { TRANSFORMERS } else { Library::Libtorch }, None)
+            .ensure_running()?;
     }
     Ok(())
 }
 
 /// Returns the compute settings that affect the bits of a result.
-pub(crate) fn computed_with() -> String {
+pub(crate) fn compute_fingerprint() -> String {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     let Compute { device, precision, microbatch, .. } =
         programs.as_ref().map(|programs| programs.compute).unwrap_or_default();
@@ -80,7 +81,7 @@ pub(crate) fn computed_with() -> String {
 }
 
 /// Whether trainer programs compute on a CUDA device.
-pub fn on_device() -> bool {
+pub fn uses_cuda() -> bool {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     programs.as_ref().is_some_and(|programs| trainers::has_cuda(programs.compute.device))
 }
@@ -88,12 +89,12 @@ pub fn on_device() -> bool {
 /// This machine's trainers, and what they were configured to use.
 pub fn machine(kind: TrainerKind) -> Machine {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_here = ELSEWHERE.get().is_none();
+    let is_local = PROXY.get().is_none();
     Machine {
         kind,
         compute: programs.as_ref().map(|programs| programs.compute).unwrap_or_default(),
-        has_libtorch: !is_here || remote::installed().is_ok(),
-        has_transformers: is_here && remote::transformers_program(None).is_ok(),
+        has_libtorch: !is_local || remote::installed_program().is_ok(),
+        has_transformers: is_local && remote::transformers_program(None).is_ok(),
         processes: None,
     }
 }
@@ -112,22 +113,22 @@ fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
     let assets = assets.map(Path::to_owned);
     let compute = programs.compute;
     let (path, count) = match library {
-        Library::Libtorch => started(),
+        Library::Libtorch => launch_settings(),
         // Every process holds a copy of the base.
         _ if trainers::has_cuda(compute.device) => (None, NonZeroUsize::MIN),
         _ => (None, cores().min(MAX_PYTHON_PROCESSES)),
     };
-    let program = Program { library, path, compute, assets: assets.clone(), patience: PATIENCE };
+    let program = Program { library, path, compute, assets: assets.clone(), timeout: CALL_TIMEOUT };
     // Up to `count` agencies compute concurrently.
-    let process = Arc::new(Process::new(program).side_by_side(count));
+    let process = Arc::new(Process::new(program).with_max_processes(count));
     programs.running.push((library, assets, process.clone()));
     process
 }
 
 /// Returns the path of the proxy program, if one replaces the installed trainer, and the number of processes.
-fn started() -> (Option<PathBuf>, NonZeroUsize) {
-    let elsewhere = ELSEWHERE.get().map(|(path, count)| (Some(path.clone()), *count));
-    elsewhere.unwrap_or_else(|| (None, cores()))
+fn launch_settings() -> (Option<PathBuf>, NonZeroUsize) {
+    let proxy = PROXY.get().map(|(path, count)| (Some(path.clone()), *count));
+    proxy.unwrap_or_else(|| (None, cores()))
 }
 
 /// Checks that this machine has the program that a model needs, without starting it.
@@ -138,9 +139,9 @@ pub fn check(kind: TrainerKind, (model, data): (&ModelSpec, &DataSpec)) -> Resul
     if machine(kind).uses_transformers((model, data), None) {
         return remote::transformers_program(None).map(drop);
     }
-    let is_here = kind != TrainerKind::Reference && ELSEWHERE.get().is_none();
-    if is_here && trainers::needs_program(model) {
-        return remote::installed().map(drop);
+    let is_local = kind != TrainerKind::Reference && PROXY.get().is_none();
+    if is_local && trainers::needs_program(model) {
+        return remote::installed_program().map(drop);
     }
     Ok(())
 }
@@ -166,7 +167,7 @@ fn make_with(
 ) -> Result<Box<dyn Trainer>, String> {
     let machine = model.0.base_files().map(|_| machine(kind));
     let Some(machine) = machine.filter(|machine| machine.uses_transformers(model, None)) else {
-        return trainers::make(kind, model, compute, assets, || {
+        return trainers::make_trainer(kind, model, compute, assets, || {
             program(Library::Libtorch, assets.folder())
         });
     };
@@ -179,7 +180,7 @@ fn make_with(
 ///
 /// # Errors
 /// As [`make`].
-pub fn make_alone(
+pub fn make_multithreaded(
     kind: TrainerKind,
     model: (&ModelSpec, &DataSpec),
     assets: &Assets,
@@ -193,7 +194,7 @@ pub fn make_alone(
 /// # Panics
 /// If the program is missing and `TRIBUTARY_REQUIRE_TRAINER` is set.
 pub fn program_is_built() -> bool {
-    let problem = match remote::installed() {
+    let problem = match remote::installed_program() {
         Ok(_) => return true,
         Err(problem) => problem,
     };
@@ -212,7 +213,7 @@ pub fn with_all_cores<T>(work: impl FnOnce() -> T) -> T {
 ///
 /// # Errors
 /// Another family of models, or a machine without libtorch.
-pub fn write(
+pub fn generate_texts(
     model: &ModelDescription,
     parameters: &[f32],
     (first, count): (u32, usize),
@@ -221,5 +222,5 @@ pub fn write(
     let inputs = model.data.input_width();
     let mut trainer = make(TrainerKind::Auto, (&model.model, &model.data), &Assets::none())?;
     let texts = (first, count, inputs.saturating_sub(1).max(1));
-    Ok(writing::write(trainer.as_mut(), parameters, texts, choose)?)
+    Ok(generation::generate_texts(trainer.as_mut(), parameters, texts, choose)?)
 }

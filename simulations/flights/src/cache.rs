@@ -60,13 +60,13 @@ impl Cache {
     ///
     /// # Errors
     /// If `fetch` fails, or its file has another digest.
-    pub fn pinned(
+    pub fn fetch_pinned(
         &self,
         (name, sha256): (&str, &str),
         fetch: impl FnOnce(&Path) -> Result<PathBuf>,
     ) -> Result<PathBuf> {
-        let (kept, work) = (self.0.join(name), self.0.join(format!("{name}.partial")));
-        if !has_digest(&kept, sha256) {
+        let (cached, work) = (self.0.join(name), self.0.join(format!("{name}.partial")));
+        if !has_digest(&cached, sha256) {
             files::remove_folder(&work)?;
             files::make_folder(&work)?;
             let fetched = fetch(&work)?;
@@ -74,10 +74,10 @@ impl Cache {
                 has_digest(&fetched, sha256),
                 "{name} does not have the pinned SHA-256 {sha256}"
             );
-            files::rename(&fetched, &kept)?;
+            files::rename(&fetched, &cached)?;
             files::remove_folder(&work)?;
         }
-        Ok(kept)
+        Ok(cached)
     }
 }
 
@@ -123,10 +123,10 @@ mod tests {
         let get = |content: &str| {
             let fetch =
                 |work: &Path| files::write(&work.join("x"), content).map(|()| work.join("x"));
-            cache.pinned(("file", &digest), fetch)
+            cache.fetch_pinned(("file", &digest), fetch)
         };
         assert!(get("wrong").unwrap_err().to_string().contains("pinned SHA-256"));
         assert_eq!(get("right").unwrap(), get("wrong").unwrap());
-        assert_eq!(files::below(dir.path()).unwrap(), [dir.path().join("file")]);
+        assert_eq!(files::list_recursively(dir.path()).unwrap(), [dir.path().join("file")]);
     }
 }

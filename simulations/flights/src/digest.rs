@@ -10,7 +10,7 @@ use crate::files;
 /// SHA-256 of a file as 64 lower-case hex digits.
 pub fn sha256_file(path: &Path) -> Result<String> {
     let (mut file, mut hasher) = (files::open(path)?, Sha256::new());
-    std::io::copy(&mut file, &mut hasher).with_context(|| files::cannot("read", path))?;
+    std::io::copy(&mut file, &mut hasher).with_context(|| files::failure_context("read", path))?;
     Ok(format!("{:x}", hasher.finalize()))
 }
 

@@ -6,43 +6,43 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 /// Returns the error context for a failed action on a path.
-pub fn cannot(what: &str, path: &Path) -> String {
+pub fn failure_context(what: &str, path: &Path) -> String {
     format!("cannot {what} {}", path.display())
 }
 
 /// Opens a file to read.
 pub fn open(path: &Path) -> Result<File> {
-    File::open(path).with_context(|| cannot("open", path))
+    File::open(path).with_context(|| failure_context("open", path))
 }
 
 /// Creates or truncates a file.
 pub fn create(path: &Path) -> Result<File> {
-    File::create(path).with_context(|| cannot("write", path))
+    File::create(path).with_context(|| failure_context("write", path))
 }
 
 /// A file's bytes.
 pub fn read(path: &Path) -> Result<Vec<u8>> {
-    fs::read(path).with_context(|| cannot("read", path))
+    fs::read(path).with_context(|| failure_context("read", path))
 }
 
 /// A file's text.
 pub fn read_text(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| cannot("read", path))
+    fs::read_to_string(path).with_context(|| failure_context("read", path))
 }
 
 /// Writes a file, overwriting any existing contents.
 pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
-    fs::write(path, content).with_context(|| cannot("write", path))
+    fs::write(path, content).with_context(|| failure_context("write", path))
 }
 
 /// Renames a file or folder.
 pub fn rename(from: &Path, to: &Path) -> Result<()> {
-    fs::rename(from, to).with_context(|| cannot("create", to))
+    fs::rename(from, to).with_context(|| failure_context("create", to))
 }
 
 /// Creates a folder and its parents.
 pub fn make_folder(path: &Path) -> Result<()> {
-    fs::create_dir_all(path).with_context(|| cannot("create", path))
+    fs::create_dir_all(path).with_context(|| failure_context("create", path))
 }
 
 /// Removes a folder with all in it, if it is there.
@@ -50,17 +50,17 @@ pub fn remove_folder(path: &Path) -> Result<()> {
     if !path.exists() {
         return Ok(());
     }
-    fs::remove_dir_all(path).with_context(|| cannot("remove", path))
+    fs::remove_dir_all(path).with_context(|| failure_context("remove", path))
 }
 
 /// Every file in a folder and below it, in the order of their paths.
-pub fn below(folder: &Path) -> Result<Vec<PathBuf>> {
+pub fn list_recursively(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| cannot("read", folder))? {
-        let entry = entry.with_context(|| cannot("read", folder))?;
+    for entry in fs::read_dir(folder).with_context(|| failure_context("read", folder))? {
+        let entry = entry.with_context(|| failure_context("read", folder))?;
         // A link is not followed.
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        found.extend(if is_folder { below(&entry.path())? } else { vec![entry.path()] });
+        found.extend(if is_folder { list_recursively(&entry.path())? } else { vec![entry.path()] });
     }
     found.sort();
     Ok(found)
@@ -68,7 +68,10 @@ pub fn below(folder: &Path) -> Result<Vec<PathBuf>> {
 
 /// Returns the total size of the files below a folder. Files that disappear meanwhile count as 0.
 pub fn size_below(folder: &Path) -> Result<u64> {
-    Ok(below(folder)?.iter().map(|file| file.metadata().map_or(0, |about| about.len())).sum())
+    Ok(list_recursively(folder)?
+        .iter()
+        .map(|file| file.metadata().map_or(0, |about| about.len()))
+        .sum())
 }
 
 #[cfg(test)]

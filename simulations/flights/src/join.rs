@@ -18,7 +18,7 @@ pub enum Split {
 impl Split {
     /// Every fifth day of the year is held out: `day_of_year % 5 == 4`. Whole days, because the
     /// flights of one day share its weather and its congestion.
-    pub fn of(date: Date) -> Self {
+    pub fn for_date(date: Date) -> Self {
         if date.day_of_year() % 5 == 4 { Self::Test } else { Self::Train }
     }
 }
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn every_fifth_day_is_held_out() {
-        let split = |month, day| Split::of(Date { year: 2013, month, day });
+        let split = |month, day| Split::for_date(Date { year: 2013, month, day });
         assert_eq!(split(1, 4), Split::Test);
         assert_eq!(split(1, 5), Split::Train);
         assert_eq!(split(1, 9), Split::Test);

@@ -24,4 +24,4 @@ pub use cache::Cache;
 pub use prepare::{AGENCIES, FOLDER, needs_download, prepare};
 
 /// A cancellation check, called between long steps. An error stops the work.
-pub type Check = fn() -> anyhow::Result<()>;
+pub type CancelCheck = fn() -> anyhow::Result<()>;

@@ -15,9 +15,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::digest::sha256_file;
 use crate::packages::{Kind, Package};
-use crate::{Check, files, python};
+use crate::{CancelCheck, files, python};
 
-const BYTES: &str = "  {prefix:24} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}";
+const PROGRESS_TEMPLATE: &str =
+    "  {prefix:24} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 
 /// Downloads a package into the dedicated folder `work`, and returns the verified file.
 ///
@@ -25,7 +26,7 @@ const BYTES: &str = "  {prefix:24} [{bar:30}] {bytes}/{total_bytes} {bytes_per_s
 ///
 /// # Errors
 /// If the download fails. The message has pip's last output and the relevant environment variables.
-pub fn download(package: &Package, work: &Path, check: Check) -> Result<PathBuf> {
+pub fn download(package: &Package, work: &Path, check: CancelCheck) -> Result<PathBuf> {
     let python = python::with_pip()
         .map_err(|problem| anyhow!("{} comes through pip, but {problem}", package.requirement()))?;
     let (dest, tmp) = (work.join("files"), work.join("tmp"));
@@ -64,8 +65,8 @@ pub fn download(package: &Package, work: &Path, check: Check) -> Result<PathBuf>
     bar.finish_and_clear();
     check()?;
     if !status.success() {
-        let said = fs::read(&log_path).unwrap_or_default();
-        bail!("{}", advice(package, &end_of(&String::from_utf8_lossy(&said))));
+        let output = fs::read(&log_path).unwrap_or_default();
+        bail!("{}", advice(package, &output_tail(&String::from_utf8_lossy(&output))));
     }
     verified(package, &dest)
 }
@@ -90,7 +91,7 @@ fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ff
 /// The one file in `dest` that has the pinned digest.
 fn verified(package: &Package, dest: &Path) -> Result<PathBuf> {
     let mut seen = Vec::new();
-    for path in files::below(dest)? {
+    for path in files::list_recursively(dest)? {
         let digest = sha256_file(&path)?;
         if digest == package.sha256 {
             return Ok(path);
@@ -106,10 +107,10 @@ fn verified(package: &Package, dest: &Path) -> Result<PathBuf> {
     )
 }
 
-fn advice(package: &Package, said: &str) -> String {
+fn advice(package: &Package, output: &str) -> String {
     format!(
         "pip could not download {}. Its last output:\n\
-         {said}\n\
+         {output}\n\
          If this machine reaches packages through an index mirror, set PIP_INDEX_URL to the mirror's simple index \
          (or PIP_FIND_LINKS to a folder with the files) and run the same command again; behind a proxy set \
          HTTPS_PROXY, for a private certificate authority PIP_CERT.",
@@ -118,17 +119,17 @@ fn advice(package: &Package, said: &str) -> String {
 }
 
 /// The last lines of what a program wrote, indented.
-fn end_of(text: &str) -> String {
+fn output_tail(text: &str) -> String {
     let lines: Vec<&str> = text.trim_end().lines().collect();
-    let kept = lines.iter().skip(lines.len().saturating_sub(12));
-    kept.map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
+    let tail = lines.iter().skip(lines.len().saturating_sub(12));
+    tail.map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns a progress bar for bytes, with speed and remaining time. It is hidden without a terminal.
 pub fn bytes_bar(label: &str, total: u64) -> ProgressBar {
     let bar = ProgressBar::new(total).with_prefix(label.to_owned());
     // A template that does not parse (a test forbids it) leaves the plain bar.
-    match ProgressStyle::with_template(BYTES) {
+    match ProgressStyle::with_template(PROGRESS_TEMPLATE) {
         Ok(style) => bar.with_style(style.progress_chars("=> ")),
         Err(_) => bar,
     }
@@ -181,8 +182,10 @@ mod tests {
 
     #[test]
     fn the_template_parses_and_ends_are_kept() {
-        assert!(ProgressStyle::with_template(BYTES).is_ok());
+        assert!(ProgressStyle::with_template(PROGRESS_TEMPLATE).is_ok());
         let text = (0..20).map(|n| format!("{n}\n")).collect::<String>();
-        assert!(end_of(&text).starts_with("    8\n") && end_of(&text).ends_with("    19"));
+        assert!(
+            output_tail(&text).starts_with("    8\n") && output_tail(&text).ends_with("    19")
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Oldest Python version whose pip is known to work.
-const OLDEST: (u32, u32) = (3, 8);
+const MIN_VERSION: (u32, u32) = (3, 8);
 
 const INSTALL: &str =
     "install Python 3.8 or newer with pip (Debian: python3 python3-pip; RHEL: python3 python3-pip)";
@@ -27,7 +27,7 @@ fn problem(python: &Path) -> Option<String> {
     let output = Command::new(python).args(["-c", script]).output().ok();
     let output = output.filter(|output| output.status.success());
     let version = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    if let Some(problem) = problem_of(version.as_deref()) {
+    if let Some(problem) = version_problem(version.as_deref()) {
         return Some(problem);
     }
     let pip = Command::new(python).args(["-m", "pip", "--version"]).output();
@@ -38,12 +38,12 @@ fn problem(python: &Path) -> Option<String> {
 }
 
 /// Returns the problem with a Python version such as `3.11`, if any.
-fn problem_of(version: Option<&str>) -> Option<String> {
+fn version_problem(version: Option<&str>) -> Option<String> {
     let Some(version) = version else {
         return Some(format!("`python3` does not run; {INSTALL}"));
     };
     match parse(version) {
-        Some(found) if found >= OLDEST => None,
+        Some(found) if found >= MIN_VERSION => None,
         _ => Some(format!("`python3` is version {}; {INSTALL}", version.trim())),
     }
 }
@@ -72,9 +72,9 @@ mod tests {
     fn versions_compare_by_number() {
         assert_eq!(parse("3.11\n"), Some((3, 11)));
         assert_eq!(parse("three"), None);
-        assert!(problem_of(Some("3.7\n")).is_some_and(|p| p.contains("3.8 or newer")));
-        assert!(problem_of(Some("2.7")).is_some());
-        assert!(problem_of(None).is_some_and(|p| p.contains("does not run")));
+        assert!(version_problem(Some("3.7\n")).is_some_and(|p| p.contains("3.8 or newer")));
+        assert!(version_problem(Some("2.7")).is_some());
+        assert!(version_problem(None).is_some_and(|p| p.contains("does not run")));
     }
 
     #[test]

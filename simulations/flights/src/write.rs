@@ -9,7 +9,7 @@ use csv::Writer;
 use crate::columns::COLUMNS;
 use crate::join::{Congestion, Split, row};
 use crate::tables::Tables;
-use crate::{Check, files};
+use crate::{CancelCheck, files};
 
 /// Rows written.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,7 +22,12 @@ pub struct Counts {
 
 /// Writes `<carrier>/train.csv` for each carrier (folder in lower case), `test.csv` with the
 /// held-out days of all of them, and `dictionary.csv`. Rows keep the order of the source.
-pub fn write(tables: &Tables, carriers: &[String], out: &Path, check: Check) -> Result<Counts> {
+pub fn write(
+    tables: &Tables,
+    carriers: &[String],
+    out: &Path,
+    check: CancelCheck,
+) -> Result<Counts> {
     files::make_folder(out)?;
     dictionary(&out.join("dictionary.csv"))?;
     let mut test = create(&out.join("test.csv"))?;
@@ -40,7 +45,7 @@ pub fn write(tables: &Tables, carriers: &[String], out: &Path, check: Check) -> 
             continue;
         };
         let Some(cells) = row(flight, tables, &congestion) else { continue };
-        match Split::of(flight.date) {
+        match Split::for_date(flight.date) {
             Split::Test => {
                 test.write_record(&cells).context("cannot write test.csv")?;
                 test_rows += 1;

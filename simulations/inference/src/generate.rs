@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 use tributary_data::language::conversation::parse_messages;
-use tributary_data::{Asking, Assets, Detokenizer, only_read};
+use tributary_data::{Assets, Detokenizer, PromptEncoder, input_only_token};
 use tributary_job::family::transformers::Task;
 use tributary_job::spec::{ChatRole, ModelSpec, TextSpec, is_printable};
 use tributary_model_files::description::ModelDescription;
-use tributary_model_files::export::read_described;
+use tributary_model_files::export::read_with_description;
 use tributary_training::{Rows, Trainer};
 
 use tributary_federation::error::SimulationError;
@@ -58,7 +58,7 @@ pub struct Options {
 
 /// The generated texts.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct GeneratedTexts {
     /// Output of the released model.
     pub tuned: String,
     /// Output of the base model, if there is one.
@@ -69,11 +69,11 @@ pub struct Written {
 ///
 /// # Errors
 /// A file that is no released language model, a question without its texts, or a missing trainer.
-pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, SimulationError> {
+pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, SimulationError> {
     let path =
         if options.model.is_dir() { options.model.join(MODEL) } else { options.model.clone() };
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
-    let (model, parameters) = read_described(&path).map_err(|e| refuse(e.to_string()))?;
+    let (model, parameters) = read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
     let is_decoder =
         matches!(model.model, ModelSpec::Decoder(_)) || model.model.tunes_language_model();
     let Some(text) = model.data.text.as_ref().filter(|_| is_decoder) else {
@@ -85,22 +85,22 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
         return Err(SimulationError::Settings("--temperature: between 0 and 100".into()));
     }
     let assets = assets(options, &path, &model)?;
-    let asking = Asking::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
-    let question = question(options, &asking, text)?;
+    let prompter = PromptEncoder::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
+    let question = prompt_tokens(options, &prompter, text)?;
     let sizes = (&model.model, &model.data);
     let mut trainer = trainers::make(trainer, sizes, &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
     let has_encoder =
         matches!(&model.model, ModelSpec::Transformers(own) if own.task() == Task::Seq2seq);
     let mut write = |parameters: &[f32]| {
-        let tokens = answer(
+        let tokens = generate_tokens(
             trainer.as_mut(),
             parameters,
-            (&question, asking.end()),
+            (&question, prompter.end_tokens()),
             (text, has_encoder),
             options,
         )?;
-        let text = detokenizer.text(&tokens).map_err(|e| refuse(e.to_string()))?;
+        let text = detokenizer.decode(&tokens).map_err(|e| refuse(e.to_string()))?;
         // The model is untrusted, so remove control characters before printing its output.
         let own = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
         let seen = own.chars().filter(|c| *c == '\n' || is_printable(*c));
@@ -110,13 +110,13 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Written, Simulatio
     // Initial adapters are zero maps, so the initial parameters give the base model.
     let has_base = model.model.tunes_language_model() && !options.no_base;
     let base = has_base.then(|| write(&model.layout().initial_parameters(0))).transpose()?;
-    Ok(Written { tuned, base })
+    Ok(GeneratedTexts { tuned, base })
 }
 
 /// The tokens that the model continues.
-fn question(
+fn prompt_tokens(
     options: &Options,
-    asking: &Asking,
+    prompter: &PromptEncoder,
     text: &TextSpec,
 ) -> Result<Vec<u32>, SimulationError> {
     let refuse = |problem: &str| SimulationError::Settings(problem.to_owned());
@@ -129,7 +129,7 @@ fn question(
     if text.conversation.is_some() && messages.is_empty() {
         return Err(refuse("this model learned conversations: give --question or --messages"));
     }
-    if let Some(tokens) = asking.conversation(&messages) {
+    if let Some(tokens) = prompter.encode_conversation(&messages) {
         return tokens.map_err(invalid);
     }
     if options.messages.is_some() {
@@ -137,14 +137,14 @@ fn question(
             "--messages: this model did not learn conversations; give --question or --ask",
         ));
     }
-    Ok(match (given, asking.columns()) {
+    Ok(match (given, prompter.columns()) {
         (Some(text), [_]) if options.question.is_some() => {
-            asking.question(std::slice::from_ref(text))
+            prompter.encode_prompt(std::slice::from_ref(text))
         }
         (Some(text), columns) if options.text.is_some() || columns.is_empty() => {
-            asking.beginning(text)
+            prompter.encode_prefix(text)
         }
-        (_, columns) => asking.question(&cells(columns, &options.ask)?),
+        (_, columns) => prompter.encode_prompt(&cells(columns, &options.ask)?),
     })
 }
 
@@ -157,7 +157,7 @@ fn assets(
     let beside = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let known = options.assets.clone().or_else(|| beside.and_then(results_folder::assets));
     if let (None, Some(base)) = (&known, model.model.base_files()) {
-        let found = tributary_scenario_loader::pretrained::folder_of(base);
+        let found = tributary_scenario_loader::pretrained::base_folder(base);
         return found.map(Assets::new).map_err(SimulationError::Settings);
     }
     Ok(Assets::new(known.unwrap_or_else(|| beside.unwrap_or(Path::new(".")).to_owned())))
@@ -189,7 +189,7 @@ fn cells(columns: &[String], given: &[String]) -> Result<Vec<String>, Simulation
     }
 }
 
-fn answer(
+fn generate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     (question, end): (&[u32], &[u32]),
@@ -203,12 +203,16 @@ fn answer(
         // An encoder receives the tokens marked as input-only, and needs at least one.
         let seen = if has_encoder { seen.min(question.len().saturating_sub(1)) } else { seen };
         let value = |(place, token): (usize, &u32)| {
-            if has_encoder && place < question.len() { only_read(*token) } else { *token as f32 }
+            if has_encoder && place < question.len() {
+                input_only_token(*token)
+            } else {
+                *token as f32
+            }
         };
         let read: Vec<f32> = all.iter().enumerate().skip(seen).map(value).collect();
         let rows = Rows::new(&read, read.len().max(1))?;
         let logits = trainer.next_logits(parameters, rows)?;
-        all.push(chosen(&logits, options.temperature, &mut rng));
+        all.push(sample_token(&logits, options.temperature, &mut rng));
         if !end.is_empty() && all.get(question.len()..).is_some_and(|own| own.ends_with(end)) {
             all.truncate(all.len() - end.len());
             break;
@@ -218,7 +222,7 @@ fn answer(
 }
 
 /// Samples a token from `logits`, or picks the most probable one at temperature 0.
-pub(crate) fn chosen(logits: &[f32], temperature: f64, rng: &mut impl RngCore) -> u32 {
+pub(crate) fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngCore) -> u32 {
     let most = logits.iter().copied().enumerate().filter(|(_, logit)| !logit.is_nan());
     let Some((best, most)) = most.max_by(|a, b| a.1.total_cmp(&b.1)) else { return 0 };
     if temperature == 0.0 {

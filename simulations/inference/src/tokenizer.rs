@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 use tributary_data::assets::file_sha256;
-use tributary_data::language::byte_pairs::{self, BytePairs, LEAST};
+use tributary_data::language::byte_pairs::{self, BytePairs, MIN_VOCABULARY};
 use tributary_data::{Assets, Detokenizer};
 use tributary_federation::error::{SimulationError, write_file};
 use tributary_federation::whole::whole_size;
 use tributary_federation::{parallel, trainers};
 use tributary_job::spec::{MAX_VOCABULARY, ModelSpec, TokenizerSpec, is_printable};
 use tributary_model_files::description::ModelDescription;
-use tributary_model_files::export::read_described;
+use tributary_model_files::export::read_with_description;
 
-use crate::generate::chosen;
+use crate::generate::sample_token;
 
 /// Number of texts generated per batch.
-const TEXTS: usize = 32;
+const BATCH_SIZE: usize = 32;
 
 /// The options of `simulate tokenizer`.
 #[derive(Debug, Clone, clap::Args)]
@@ -30,7 +30,7 @@ pub struct Options {
     pub model: PathBuf,
     /// Maximum vocabulary size of the new tokenizer.
     #[arg(long, value_name = "N", default_value_t = 1024,
-        value_parser = clap::value_parser!(u32).range(i64::from(LEAST)..=i64::from(MAX_VOCABULARY)))]
+        value_parser = clap::value_parser!(u32).range(i64::from(MIN_VOCABULARY)..=i64::from(MAX_VOCABULARY)))]
     pub vocabulary: u32,
     /// Tokens that the model generates: more of them cover rare pairs better.
     #[arg(long, value_name = "N", default_value = "200000", value_parser = whole_size)]
@@ -45,7 +45,7 @@ pub struct Options {
 
 /// The learned tokenizer, with statistics of its training text.
 #[derive(Debug)]
-pub struct Written {
+pub struct LearnedTokenizer {
     /// The specification by which a job refers to the tokenizer.
     pub spec: TokenizerSpec,
     /// Bytes of text that the model wrote.
@@ -60,11 +60,14 @@ pub struct Written {
 ///
 /// # Errors
 /// A file that is not a released decoder, or a build without libtorch.
-pub fn run(options: &Options, progress: &dyn Fn(usize)) -> Result<Written, SimulationError> {
+pub fn run(
+    options: &Options,
+    progress: &dyn Fn(usize),
+) -> Result<LearnedTokenizer, SimulationError> {
     let folder = options.model.is_dir();
     let path = if folder { options.model.join("model.safetensors") } else { options.model.clone() };
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
-    let (model, parameters) = read_described(&path).map_err(|e| refuse(e.to_string()))?;
+    let (model, parameters) = read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
     let (ModelSpec::Decoder(_), Some(text)) = (&model.model, &model.data.text) else {
         return Err(refuse("is not a decoder: only a language model generates text".into()));
     };
@@ -73,13 +76,13 @@ pub fn run(options: &Options, progress: &dyn Fn(usize)) -> Result<Written, Simul
     let detokenizer = Detokenizer::open(text, &Assets::new(beside.unwrap_or(Path::new("."))));
     let detokenizer = detokenizer.map_err(|e| refuse(e.to_string()))?;
     let end = detokenizer.separator();
-    let tokens = written((&model, &parameters, end), options, progress);
+    let tokens = generate_corpus((&model, &parameters, end), options, progress);
     let tokens = tokens.map_err(SimulationError::Trainer)?;
     let texts = tokens.iter().flat_map(|tokens| tokens.split(|token| *token == end));
-    let texts: Result<Vec<_>, _> = texts.map(|tokens| detokenizer.text(tokens)).collect();
+    let texts: Result<Vec<_>, _> = texts.map(|tokens| detokenizer.decode(tokens)).collect();
     let mut texts = texts.map_err(|e| refuse(e.to_string()))?;
     texts.retain(|text| !text.is_empty());
-    let learned = byte_pairs::learn(&texts, options.vocabulary);
+    let learned = byte_pairs::train_tokenizer(&texts, options.vocabulary);
     let BytePairs { json, vocabulary, tokens } = learned.map_err(|e| refuse(e.to_string()))?;
     write_file(&options.out, json.as_bytes())?;
     let sha256 = file_sha256(&options.out).map_err(|e| refuse(e.to_string()))?;
@@ -88,29 +91,31 @@ pub fn run(options: &Options, progress: &dyn Fn(usize)) -> Result<Written, Simul
     // The model is untrusted, so remove control characters before printing its output.
     let excerpt = letters.take(200).map(|c| if is_printable(c) { c } else { ' ' }).collect();
     let spec = TokenizerSpec::File { sha256, vocabulary };
-    Ok(Written { spec, bytes, tokens, excerpt })
+    Ok(LearnedTokenizer { spec, bytes, tokens, excerpt })
 }
 
 /// Generates texts on all cores, in an order that does not depend on the core count.
-fn written(
+fn generate_corpus(
     (model, parameters, first): (&ModelDescription, &[f32], u32),
     options: &Options,
     progress: &dyn Fn(usize),
 ) -> Result<Vec<Vec<u32>>, String> {
     let context = model.data.input_width().saturating_sub(1).max(1);
-    let parts = options.sample.div_ceil(context * TEXTS).max(1);
+    let parts = options.sample.div_ceil(context * BATCH_SIZE).max(1);
     let write = |part: usize| {
         let mut rng = ChaCha20Rng::seed_from_u64(options.seed << 32 | part as u64);
-        let choose = |logits: &[f32]| chosen(logits, 1.0, &mut rng);
-        trainers::write(model, parameters, (first, TEXTS), choose).map_err(|e| e.to_string())
+        let choose = |logits: &[f32]| sample_token(logits, 1.0, &mut rng);
+        trainers::generate_texts(model, parameters, (first, BATCH_SIZE), choose)
+            .map_err(|e| e.to_string())
     };
-    let texts =
-        parallel::map(parallel::cores(), 0..parts, write, |done| progress(done * TEXTS * context));
+    let texts = parallel::map(parallel::cores(), 0..parts, write, |done| {
+        progress(done * BATCH_SIZE * context)
+    });
     Ok(texts.into_iter().collect::<Result<Vec<_>, _>>()?.concat())
 }
 
 /// Returns the lines that select the tokenizer in a job file.
-pub fn lines(spec: &TokenizerSpec, out: &Path) -> String {
+pub fn job_snippet(spec: &TokenizerSpec, out: &Path) -> String {
     let TokenizerSpec::File { sha256, vocabulary } = spec else { return String::new() };
     format!(
         "[data.text.tokenizer]\nkind = \"file\"                        # {}, in every node's assets\n\
@@ -128,7 +133,7 @@ mod tests {
         let mut rng = ChaCha20Rng::seed_from_u64(1);
         let logits = [0.0, f32::ln(3.0), f32::NEG_INFINITY, f32::ln(6.0)];
         let mut counts = [0_i32; 4];
-        (0..10_000).for_each(|_| counts[chosen(&logits, 1.0, &mut rng) as usize] += 1);
+        (0..10_000).for_each(|_| counts[sample_token(&logits, 1.0, &mut rng) as usize] += 1);
         assert_eq!(counts[2], 0);
         for (count, wanted) in counts.into_iter().zip([1_000, 3_000, 0, 6_000]) {
             assert!((count - wanted).abs() < 200, "{counts:?}");

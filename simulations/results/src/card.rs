@@ -14,7 +14,7 @@ use tributary_model_files::card::{self, ModelCard, first_difference};
 use crate::lineage;
 
 /// The warning on the card of a simulated run.
-const SIMULATED: &str =
+const SIMULATION_WARNING: &str =
     "A simulation: its noise follows from a public seed, and nothing it put out is protected.";
 
 /// The card of a run.
@@ -22,9 +22,9 @@ const SIMULATED: &str =
 /// # Errors
 /// From the accountant.
 pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
-    let card = ModelCard::of(&replayed.job, &replayed.state, replayed.sums());
+    let card = ModelCard::from_state(&replayed.job, &replayed.state, replayed.sums());
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
-    card.warning = replayed.job.manifest().is_simulated().then(|| SIMULATED.to_owned());
+    card.warning = replayed.job.manifest().is_simulated().then(|| SIMULATION_WARNING.to_owned());
     // A simulation without noise may sum a cohort or groups of agencies, and the evidence does not record their
     // minimum size.
     if replayed.record.unmasked && replayed.job.plan().privacy.is_none() {
@@ -39,7 +39,7 @@ pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
 /// [`SimulationError::Evidence`] with the first mismatch.
 pub fn check(path: &Path, run: &RunDir, replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let stated = check_figures(path, replayed)?;
-    if !has_terms_of(&stated, run, replayed)? {
+    if !terms_match(&stated, run, replayed)? {
         let problem = "differs from the evidence on the terms, markings or withdrawals of its data";
         return Err(SimulationError::evidence(path.display().to_string(), problem));
     }
@@ -53,7 +53,7 @@ pub fn check(path: &Path, run: &RunDir, replayed: &Replay) -> Result<ModelCard, 
 
 /// Returns whether a card's terms, markings and withdrawals match the agencies' statements. For a model that continues
 /// another job, this evidence does not cover all datasets, and the release's lineage is checked instead.
-fn has_terms_of(
+fn terms_match(
     stated: &ModelCard,
     run: &RunDir,
     replayed: &Replay,
@@ -65,8 +65,8 @@ fn has_terms_of(
     let derived = stated.clone().with_lineage(&lineage::build(run, replayed, None)?).origin;
     Ok(derived.is_none_or(|derived| {
         // The card may be newer than the evidence, and so list more withdrawals.
-        let tells = derived.withdrawn.iter().all(|day| origin.withdrawn.contains(day));
-        tells && derived.terms == origin.terms && derived.markings == origin.markings
+        let lists_withdrawals = derived.withdrawn.iter().all(|day| origin.withdrawn.contains(day));
+        lists_withdrawals && derived.terms == origin.terms && derived.markings == origin.markings
     }))
 }
 
@@ -79,8 +79,9 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
     let stated = serde_json::from_str::<Value>(&read_text(path)?);
     let stated = stated.map_err(|e| refuse(format!("not a model card: {e}")))?;
     // Some fairness details are known only to the aggregator.
-    let groups = stated.get("fairness").and_then(|said| serde_json::from_value(said.clone()).ok());
-    let mut derived = build(replayed)?.with_stated(groups);
+    let groups =
+        stated.get("fairness").and_then(|value| serde_json::from_value(value.clone()).ok());
+    let mut derived = build(replayed)?.with_stated_fairness(groups);
     // Software that knew no manifest version above 12 wrote cards without calibration. A later card cannot drop it.
     let may_be_older = replayed.job.manifest().version <= Version::TWELVE.number();
     if may_be_older && stated.get("calibration").is_none() {
@@ -100,12 +101,12 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
 
 /// Returns whether `stated` matches the released model's held-out metrics, as the aggregator writes them into the model
 /// file.
-pub fn is_quality(stated: &str, replayed: &Replay) -> bool {
+pub fn quality_matches(stated: &str, replayed: &Replay) -> bool {
     let (job, plan) = (&replayed.job, replayed.job.plan());
     let evaluation = plan.choice(&replayed.state).evaluation;
     let sum = evaluation.and_then(|evaluation| replayed.sums().nth(evaluation as usize));
-    let everybody = usize::from(plan.thresholds.n);
-    let quality = sum.and_then(|(_, sum)| job.quality(sum, everybody));
+    let roster_size = usize::from(plan.thresholds.n);
+    let quality = sum.and_then(|(_, sum)| job.quality(sum, roster_size));
     let derived = serde_json::to_value(quality).unwrap_or_default();
     serde_json::from_str::<Value>(stated)
         .is_ok_and(|stated| first_difference(&stated, &derived, "").is_none())

@@ -4,7 +4,7 @@
 
 use tributary_evidence::{sources, withdrawals};
 use tributary_model_files::provenance::Lineage;
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
@@ -24,7 +24,7 @@ pub fn build(
     let rounds: Vec<_> = rounds.map(|entry| (entry.round, entry.survivors.clone())).collect();
     let sources = sources(run, replayed)?;
     let withdrawn = withdrawals(run, &replayed.job)?.into_iter();
-    let withdrawn = withdrawn.map(|gone| (gone.agency, utc_day(gone.at))).collect();
-    Lineage::of(&replayed.job, seen, &rounds, &sources, &withdrawn, from)
+    let withdrawn = withdrawn.map(|gone| (gone.agency, format_utc_date(gone.at))).collect();
+    Lineage::from_rounds(&replayed.job, seen, &rounds, &sources, &withdrawn, from)
         .map_err(|problem| SimulationError::evidence("lineage", problem))
 }

@@ -36,7 +36,7 @@ pub fn build(Replay { job, record, .. }: &Replay) -> Result<PrivacyStatement, Si
     };
     let statement = match &plan.privacy {
         Some(reserved) => {
-            for (kind, attempts) in Charges::of(record, plan).by_kind() {
+            for (kind, attempts) in Charges::from_log(record, plan).by_kind() {
                 if attempts > reserved.release(kind.name()).map_or(0, |planned| planned.count) {
                     let kind = kind.name();
                     let text =

@@ -26,7 +26,7 @@ pub struct Verdict {
     /// Number of source statements.
     sources: usize,
     /// Agencies without a source statement, although others have one.
-    silent: Vec<String>,
+    without_source: Vec<String>,
     /// Agencies that have withdrawn the dataset since.
     withdrawn: Vec<String>,
     /// The answer, if the job is a query.
@@ -45,9 +45,9 @@ pub struct Verdict {
 /// [`SimulationError::Evidence`] at the first thing that does not hold.
 pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, SimulationError> {
     let run = RunDir::find(dir)?;
-    let replay = Replay::of(&run)?;
+    let replay = Replay::verify(&run)?;
     let sources = tributary_evidence::sources(&run, &replay)?;
-    let silent = tributary_evidence::silent(&replay, &sources);
+    let silent = tributary_evidence::agencies_without_statement(&replay, &sources);
     let sources = sources.len();
     let withdrawn = tributary_evidence::withdrawals(&run, &replay.job)?.into_iter();
     let withdrawn = withdrawn.map(|gone| gone.agency).collect();
@@ -68,11 +68,11 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
     }
     let card = dir.join(card::FILE);
     let card = card.is_file().then_some(card);
-    let fairness = Fairness::of(&replay.job, &replay.state);
+    let fairness = Fairness::from_state(&replay.job, &replay.state);
     let mut not_checked = None;
     if let Some(path) = &card {
         let stated = card::check(path, &run, &replay)?.fairness;
-        not_checked = stated.as_ref().and_then(Fairness::not_checked);
+        not_checked = stated.as_ref().and_then(Fairness::verification_caveat);
     }
     Ok(Verdict {
         replay,
@@ -80,7 +80,7 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
         model,
         card,
         sources,
-        silent,
+        without_source: silent,
         withdrawn,
         answer,
         fairness,
@@ -110,7 +110,7 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
     if !same {
         return Err(refuse("describes its inputs differently from the job"));
     }
-    match forged(&metadata, replay)? {
+    match mismatched_metadata_key(&metadata, replay)? {
         None => Ok(()),
         Some(key) => Err(refuse(&format!("its {key} does not match the evidence"))),
     }
@@ -121,22 +121,22 @@ const FIRST_MARKED_VERSION: u32 = 13;
 
 /// Returns the first provenance key of a model's metadata that contradicts the evidence. Simulated models omit these
 /// keys, so each may be absent except the one that names the continued job.
-fn forged(
+fn mismatched_metadata_key(
     metadata: &BTreeMap<String, String>,
     replay: &Replay,
 ) -> Result<Option<&'static str>, SimulationError> {
     let training = card::build(replay)?.training;
     let certificate = replay.record.rounds.last().map(|last| last.entry.certificate.clone());
-    let past = [
+    let provenance = [
         (KEY_FROM_JOB, training.from_job),
         ("tributary.rounds", Some(training.secure_rounds.to_string())),
         ("tributary.training_rounds", Some(training.rounds.to_string())),
         ("tributary.choice", Some(training.choice)),
         ("tributary.certificate", certificate),
     ];
-    for (key, is) in past {
+    for (key, expected) in provenance {
         let stated = metadata.get(key);
-        if stated != is.as_ref() && (stated.is_some() || key == KEY_FROM_JOB) {
+        if stated != expected.as_ref() && (stated.is_some() || key == KEY_FROM_JOB) {
             return Ok(Some(key));
         }
     }
@@ -148,7 +148,7 @@ fn forged(
         return Ok(Some(KEY_SIMULATION));
     }
     let key = "tributary.held_out";
-    let holds = metadata.get(key).is_none_or(|stated| card::is_quality(stated, replay));
+    let holds = metadata.get(key).is_none_or(|stated| card::quality_matches(stated, replay));
     Ok((!holds).then_some(key))
 }
 
@@ -201,12 +201,12 @@ impl fmt::Display for Verdict {
         if self.sources > 0 {
             writeln!(f, "sources     {}, each signed by its agency for this job", self.sources)?;
         }
-        if !self.silent.is_empty() {
+        if !self.without_source.is_empty() {
             writeln!(
                 f,
                 "            MISSING: {}. Their software is older, or the line was left out: then it is in the \
                  agency's audit log",
-                self.silent.join(", ")
+                self.without_source.join(", ")
             )?;
         }
         if !self.withdrawn.is_empty() {
@@ -266,20 +266,15 @@ impl fmt::Display for Verdict {
             )?;
         }
         if let Some(answer) = &self.answer {
-            let asked = job.spec().describe_question();
+            let asked = job.spec().describe_query();
             write!(f, "\n\n{}\n\n{}", asked.join("\n"), show::table(answer).trim_end())?;
         }
         if let Some(outcome) = tributary_statistics::Outcome::from_job(job, state) {
             let result = match outcome.report() {
-                Ok(report) => tributary_render::in_lines(&report.sections),
+                Ok(report) => tributary_render::format_sections(&report.sections),
                 Err(error) => format!("The sums hold, but they have no result: {error:#}"),
             };
-            write!(
-                f,
-                "\n\n{}\n\n{}",
-                job.spec().describe_question().join("\n"),
-                result.trim_end()
-            )?;
+            write!(f, "\n\n{}\n\n{}", job.spec().describe_query().join("\n"), result.trim_end())?;
         }
         if let Some(found) = &self.fairness {
             let title = "Groups of people, computed again from the sums:";

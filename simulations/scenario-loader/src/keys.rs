@@ -3,34 +3,36 @@
 use toml::Table;
 
 /// Keys of a scenario file that configure a sweep.
-pub const OF_SWEEPS: [&str; 9] =
+pub const SWEEP_KEYS: [&str; 9] =
     ["seeds", "same_start", "compare", "comparisons", "passes", "sites", "curve", "quick", "vary"];
 
 /// Job settings that a sweep may name without their section.
-pub const SHORT: [(&str, &[&str]); 2] = [
+pub const SHORTHAND_KEYS: [(&str, &[&str]); 2] = [
     ("privacy", &["mode", "epsilon", "noise_multiplier", "clip_norm", "sampling_rate"]),
     ("training", &["rounds", "learning_rate", "final_learning_rate", "momentum"]),
 ];
 
 /// Returns the first sweep-only key in a file, if any.
-pub fn key_of_sweeps(text: &str) -> Option<&'static str> {
+pub fn find_sweep_key(text: &str) -> Option<&'static str> {
     let keys: Table = toml::from_str(text).ok()?;
-    OF_SWEEPS.into_iter().chain(["scenario"]).find(|key| keys.contains_key(*key))
+    SWEEP_KEYS.into_iter().chain(["scenario"]).find(|key| keys.contains_key(*key))
 }
 
 /// Returns advice if a scenario file contains a job-only key, or is itself a job file.
-pub fn belongs_to_jobs(text: &str) -> Option<String> {
+pub fn misplaced_job_key_advice(text: &str) -> Option<String> {
     let keys: Table = toml::from_str(text).ok()?;
     if keys.contains_key("dataset") && !keys.contains_key("job") {
         let text = "is a job: a scenario names it, as in job = \"job.toml\", and says where the \
                     records come from";
         return Some(text.to_owned());
     }
-    SHORT.into_iter().find_map(|(section, names)| {
+    SHORTHAND_KEYS.into_iter().find_map(|(section, names)| {
         // Scenarios have rounds, too.
         let own = |name: &&&str| **name != "rounds" && keys.contains_key(**name);
         let name = names.iter().find(own).map(|name| {
-            format!("{name}: belongs in the job, under [{section}]; a [[vary]] lists several values")
+            format!(
+                "{name}: belongs in the job, under [{section}]; a [[vary]] lists several values"
+            )
         });
         let whole = || format!("{section}: is a section of the job, and not of the scenario");
         name.or_else(|| keys.contains_key(section).then(whole))

@@ -23,7 +23,7 @@ use tributary_job::JobSpec;
 use tributary_job::spec::DataSpec;
 use tributary_process::shell::quoted;
 
-use crate::keys::{belongs_to_jobs, key_of_sweeps};
+use crate::keys::{find_sweep_key, misplaced_job_key_advice};
 use crate::pretrained;
 
 /// A checked scenario.
@@ -96,23 +96,27 @@ impl Scenario {
     /// The file, the field and what it must be.
     pub fn load(path: &Path) -> Result<Self, SimulationError> {
         let mut scenario = Self::parse(&read_text(path)?, path)?;
-        let fitted = scenario.conditions.fit(&mut scenario.job);
+        let fitted = scenario.conditions.apply_to_job(&mut scenario.job);
         fitted.map_err(|problem| SimulationError::Scenario { path: path.to_owned(), problem })?;
         Ok(scenario)
     }
 
     /// Parses the text of the scenario at `path` without applying its conditions to the job. The caller may modify the
-    /// job, and must then call [`Conditions::fit`].
+    /// job, and must then call [`Conditions::apply_to_job`].
     ///
     /// # Errors
     /// The file, the field and what it must be.
     pub fn parse(text: &str, path: &Path) -> Result<Self, SimulationError> {
         let refuse = |problem: String| SimulationError::Scenario { path: path.to_owned(), problem };
         let file: ScenarioFile = tributary_settings::read(text).map_err(|e| {
-            let of_sweeps = key_of_sweeps(text).map(|key| {
+            let sweep_advice = find_sweep_key(text).map(|key| {
                 format!("{key}: makes it a sweep, which `simulate sweep {}` runs", quoted(path))
             });
-            refuse(of_sweeps.or_else(|| belongs_to_jobs(text)).unwrap_or_else(|| e.to_string()))
+            refuse(
+                sweep_advice
+                    .or_else(|| misplaced_job_key_advice(text))
+                    .unwrap_or_else(|| e.to_string()),
+            )
         })?;
         let folder = path.parent().unwrap_or(Path::new("."));
         let job_path = folder.join(&file.job);
@@ -191,20 +195,20 @@ impl Scenario {
     }
 
     /// Chooses the job's unset hyperparameters from the declared record counts, and describes the choices.
-    pub fn settle(&mut self, declared: &[u64]) -> Option<String> {
-        self.conditions.settle(&mut self.job, declared)
+    pub fn choose_hyperparameters(&mut self, declared: &[u64]) -> Option<String> {
+        self.conditions.choose_hyperparameters(&mut self.job, declared)
     }
 
     /// Describes the partition, participation, attacks and defence. Faults are omitted because the job log has more
     /// detail.
     #[must_use]
-    pub fn in_words(&self) -> Vec<String> {
+    pub fn describe(&self) -> Vec<String> {
         let partition = match &self.source {
-            DataSource::Partition(partition) => Some(partition.in_words()),
+            DataSource::Partition(partition) => Some(partition.describe()),
             _ => None,
         };
         let others = Conditions { faults: Vec::new(), ..self.conditions.clone() };
-        partition.into_iter().chain(others.in_words(&self.job)).collect()
+        partition.into_iter().chain(others.describe(&self.job)).collect()
     }
 
     /// Returns the folder of tables. Tables that are generated, partitioned, poisoned or converted are first written
@@ -213,40 +217,40 @@ impl Scenario {
     /// # Errors
     /// If a table is missing or cannot be written.
     pub fn data(&self, out: &Path) -> Result<DataDir, SimulationError> {
-        self.data_watched(out, &mut |_| ())
+        self.data_with_notes(out, &mut |_| ())
     }
 
     /// Like [`Scenario::data`]. `on_note` receives notes on how the records were assigned.
     ///
     /// # Errors
     /// As [`Scenario::data`].
-    pub fn data_watched(
+    pub fn data_with_notes(
         &self,
         out: &Path,
-        tell: &mut dyn FnMut(String),
+        on_note: &mut dyn FnMut(String),
     ) -> Result<DataDir, SimulationError> {
         let (agencies, made) = (&self.job.agencies, DataDir::new(out.join("data")));
         let attacks = &self.conditions.attacks;
-        let spoilt = attacks.iter().any(Attack::changes_records) || self.canaries.is_some();
+        let is_poisoned = attacks.iter().any(Attack::changes_records) || self.canaries.is_some();
         let assets = self.assets.as_deref();
         let data = match &self.source {
             DataSource::Folder(own) => {
-                let data = own.data(&self.job, made, spoilt)?;
+                let data = own.data(&self.job, made, is_poisoned)?;
                 if own.unsplit_tables(agencies).is_some() {
-                    tell("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
+                    on_note("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
                 }
                 // Never modify the user's own folder.
-                if data == own.as_it_is() {
+                if data == own.original_dir() {
                     return Ok(data.with_assets(assets));
                 }
                 data
             }
-            DataSource::Partition(partition) => partition.write(&self.job, made, tell)?,
+            DataSource::Partition(partition) => partition.write(&self.job, made, on_note)?,
             DataSource::Synthetic(synthetic) => synthetic.write(agencies, made)?,
             DataSource::SyntheticText(corpus) => corpus.write(agencies, made)?,
             DataSource::SyntheticIncome(people) => people.write(agencies, made)?,
         };
-        attacks::spoil_tables(attacks, &self.job, self.seed, &data)?;
+        attacks::poison_tables(attacks, &self.job, self.seed, &data)?;
         if let Some(canaries) = &self.canaries {
             canaries.plant(&self.job, self.seed, &data)?;
         }
@@ -255,7 +259,7 @@ impl Scenario {
 
     /// Returns the format settings of the user's tables, unless they are all defaults.
     #[must_use]
-    pub fn tables(&self) -> Option<TableFormat> {
+    pub fn table_format(&self) -> Option<TableFormat> {
         let format = match &self.source {
             DataSource::Folder(own) => own.format(),
             DataSource::Partition(partition) => &partition.format,
@@ -275,10 +279,10 @@ impl Scenario {
 
     /// Replaces an error about a derived table by the error in its source table, if there is one.
     #[must_use]
-    pub fn explained(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
+    pub fn explain_error(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
         if let Some(folder) = self.assets.as_ref().filter(|folder| !folder.is_dir()) {
-            let (said, folder) = (error.to_string(), folder.display().to_string());
-            if said.contains(&folder) {
+            let (message, folder) = (error.to_string(), folder.display().to_string());
+            if message.contains(&folder) {
                 return SimulationError::Data(format!(
                     "the tokenizer and base model that the job names are looked for in {folder}, which is not a \
                      folder: put them there, or name another one with --assets"
@@ -288,12 +292,11 @@ impl Scenario {
         let mistake = match &self.source {
             _ if !matches!(error, SimulationError::Data(_)) => None,
             DataSource::Folder(own) => {
-                let assets = own.as_it_is().with_assets(self.assets.as_deref()).assets();
-                own.mistake(&self.job.agencies, spec, &assets)
+                let assets = own.original_dir().with_assets(self.assets.as_deref()).assets();
+                own.find_error(&self.job.agencies, spec, &assets)
             }
-            DataSource::Partition(partition) => {
-                partition.mistake(spec, &self.assets.clone().map_or_else(Assets::none, Assets::new))
-            }
+            DataSource::Partition(partition) => partition
+                .find_error(spec, &self.assets.clone().map_or_else(Assets::none, Assets::new)),
             _ => None,
         };
         mistake.unwrap_or(error)
@@ -401,7 +404,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         let texts: Vec<String> = (0..200).map(|at| format!("remark {at} on a bird")).collect();
-        let learned = byte_pairs::learn(&texts, 300).unwrap();
+        let learned = byte_pairs::train_tokenizer(&texts, 300).unwrap();
         let row = |(at, text): (usize, &String)| format!("s{at},{text}\n");
         let rows: String = texts.iter().enumerate().map(row).collect();
         write("remarks.csv", &format!("speaker,text\n{rows}"));
@@ -420,7 +423,7 @@ mod tests {
             let data = scenario.data(&dir.path().join("out")).unwrap();
             let JobSpec { agencies, data: spec, .. } = &scenario.job;
             let read = data.load(agencies, spec).map(|tables| tables.test.len());
-            read.map_err(|error| scenario.explained(error, spec).to_string())
+            read.map_err(|error| scenario.explain_error(error, spec).to_string())
         };
         // The folder of the table itself, and then the usual one in it.
         assert!(load("assets = \".\"").unwrap() > 0);
@@ -475,7 +478,11 @@ mod tests {
         assert_eq!(scenario.conditions.attacks[0].agencies, [6]);
         assert_eq!(scenario.job.training.learning_rate, 1.25);
         for (from, to, expected) in [
-            ("agencies = 100", "agencis = 100", "unknown field `agencis`, did you mean `agencies`?"),
+            (
+                "agencies = 100",
+                "agencis = 100",
+                "unknown field `agencis`, did you mean `agencies`?",
+            ),
             ("cohort = 80", "cohorts = 80", "unknown field `cohorts`, did you mean `cohort`?"),
             ("cohort = 80", "cohort = 70", "participation.cohort: 70"),
             (
@@ -512,7 +519,7 @@ mod tests {
         assert!(TOY.contains(each));
         let scenario = load(&TOY.replace(each, "records = 200")).unwrap();
         let DataSource::Synthetic(synthetic) = &scenario.source else { panic!("synthetic") };
-        assert_eq!(synthetic.records.of(5), Ok(vec![200; 5]));
+        assert_eq!(synthetic.records.expand(5), Ok(vec![200; 5]));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tributary_dp::Adversary;
 use tributary_job::fairness::{Gate, GateSpec, Metric};
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobSpec, Operation, OperationPlan, Plan, PlanError};
-use tributary_render::{Section, Table, in_lines};
+use tributary_render::{Section, Table, format_sections};
 use tributary_secagg::CHUNK_LANES;
 
 use crate::tuning_plan::TuningPlan;
@@ -49,7 +49,7 @@ pub struct PlanReport {
     /// Chunks that the vector travels in.
     pub chunks: usize,
     /// Noise of a release of each kind; absent in mode `none`, and for kinds that the job has not.
-    #[serde(flatten, serialize_with = "by_kind")]
+    #[serde(flatten, serialize_with = "serialize_by_operation")]
     pub noise: Vec<(Operation, Option<NoiseReport>)>,
     /// Estimates for adapters on a pretrained language model.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,11 +70,12 @@ fn is_zero(parameters: &usize) -> bool {
 }
 
 /// Serialises the noise by operation name. Operations without noise are null, except optional ones, which are omitted.
-fn by_kind<S: Serializer>(
+fn serialize_by_operation<S: Serializer>(
     noise: &[(Operation, Option<NoiseReport>)],
     to: S,
 ) -> Result<S::Ok, S::Error> {
-    let optional = |kind: &Operation| kind.measures() || kind.answers() || kind.compares_groups();
+    let optional =
+        |kind: &Operation| kind.is_evaluation() || kind.is_query() || kind.compares_groups();
     let named = noise.iter().filter(|(kind, noise)| noise.is_some() || !optional(kind));
     to.collect_map(named.map(|(kind, noise)| (kind.name(), noise)))
 }
@@ -121,7 +122,7 @@ pub struct AdversaryReport {
 
 /// [`NoiseReport::sigma_average`] of a kind of release.
 fn noise_of_sum(plan: &Plan, operation: &OperationPlan) -> Option<f64> {
-    let divisor = if operation.operation.trains() { plan.batch } else { 1.0 };
+    let divisor = if operation.operation.is_training() { plan.batch } else { 1.0 };
     let release = operation.release()?;
     Some(release.sigma_local * f64::from(plan.thresholds.n).sqrt() / (release.scale * divisor))
 }
@@ -136,12 +137,12 @@ impl PlanReport {
     ///
     /// # Errors
     /// If no plan follows; the message names the section to change.
-    pub fn of(spec: &JobSpec, declared: &[u64]) -> Result<Self, PlanError> {
+    pub fn new(spec: &JobSpec, declared: &[u64]) -> Result<Self, PlanError> {
         let plan = Plan::expected(spec, declared, false)?;
         let t = plan.thresholds;
         let d = plan.layout.total();
         let main = plan.main();
-        let sends_sums = plan.grows_trees() || main.operation.answers();
+        let sends_sums = plan.grows_trees() || main.operation.is_query();
         let sent = if sends_sums { main.vector_len as usize } else { d };
         let noise = |operation: &OperationPlan| {
             operation.release().map(|release| NoiseReport {
@@ -177,17 +178,19 @@ impl PlanReport {
             attempts: plan.releases().map(|planned| planned.attempts).sum(),
             evaluations: plan
                 .releases()
-                .find(|planned| planned.operation.measures())
+                .find(|planned| planned.operation.is_evaluation())
                 .map(|planned| [plan.schedule.evaluations, planned.attempts]),
-            parameters: plan.whole().total(),
-            personal: plan.whole().total() - d,
+            parameters: plan.full_layout().total(),
+            personal: plan.full_layout().total() - d,
             tuning: tuning_plan(spec, &plan, declared),
-            gate: plan.gate.iter().flat_map(Gate::needed).map(needed).collect(),
+            gate: plan.gate.iter().flat_map(Gate::min_records).map(needed).collect(),
             mode: spec.privacy.mode,
             batch: plan.batch,
             vector_bytes: sent * 4,
             chunks: sent.div_ceil(CHUNK_LANES),
-            noise: Operation::ALL.map(|kind| (kind, plan.of(kind).and_then(noise))).to_vec(),
+            noise: Operation::ALL
+                .map(|kind| (kind, plan.for_operation(kind).and_then(noise)))
+                .to_vec(),
             delta: plan.privacy.as_ref().map_or(0.0, |p| p.delta),
             epsilon: Adversary::ALL.into_iter().filter_map(against).collect(),
         })
@@ -200,8 +203,8 @@ impl PlanReport {
         let n = self.agencies.len();
         let records: u64 = self.agencies.iter().map(|(_, records)| records).sum();
         let job = Section::new("The job")
-            .about(&format!("job {}: {n} agencies, {records} declared records", self.job))
-            .say(format!("mode {:?}: {}", self.mode.name(), self.mode.promise()));
+            .with_subject(&format!("job {}: {n} agencies, {records} declared records", self.job))
+            .paragraph(format!("mode {:?}: {}", self.mode.name(), self.mode.guarantee()));
         let aggregation = Section::new("Secure aggregation").facts([
             ("sums are opened with at least", format!("{} of {n} agencies", self.min_survivors)),
             ("colluding agencies tolerated", self.corrupt.to_string()),
@@ -216,7 +219,8 @@ impl PlanReport {
 
     fn training(&self) -> Section {
         let personal = (self.personal > 0).then(|| self.personal.to_string());
-        let evaluations = self.evaluations.map(|[n, most]| format!("{n}, up to {most} attempts"));
+        let evaluations =
+            self.evaluations.map(|[n, max_attempts]| format!("{n}, up to {max_attempts} attempts"));
         let (bytes, chunks) = (self.vector_bytes, self.chunks);
         let plural = if chunks == 1 { "" } else { "s" };
         Section::new("Training").facts([
@@ -240,7 +244,7 @@ impl PlanReport {
             format!("{records}{kind}, for the {} by {by:?}", metric.name().replace('_', " "))
         };
         let section = Section::new("Groups of people")
-            .say("Held-out records that every listed group needs: with fewer no model passes")
+            .paragraph("Held-out records that every listed group needs: with fewer no model passes")
             .list(self.gate.iter().map(line));
         (!self.gate.is_empty()).then_some(section)
     }
@@ -252,19 +256,19 @@ impl PlanReport {
         }
         let row = |line: &AdversaryReport| {
             let epsilon = line.epsilon.map_or("none stated".to_owned(), |e| format!("{e:.3}"));
-            [epsilon, line.honest_shares.to_string(), line.adversary.in_words().to_owned()]
+            [epsilon, line.honest_shares.to_string(), line.adversary.description().to_owned()]
         };
-        let table = Table::of_words("Epsilon by adversary", ["epsilon", "noise shares", "against"]);
+        let table = Table::new_text("Epsilon by adversary", ["epsilon", "noise shares", "against"]);
         section
-            .say(format!("epsilon of the whole job at delta {:e}", self.delta))
-            .table(Table { numbers: 0..2, ..table.rows(self.epsilon.iter().map(row)) })
+            .paragraph(format!("epsilon of the whole job at delta {:e}", self.delta))
+            .table(Table { numeric_columns: 0..2, ..table.rows(self.epsilon.iter().map(row)) })
     }
 }
 
 impl NoiseReport {
     fn section(&self, kind: Operation) -> Section {
         let sigma =
-            if kind.trains() { "sigma in the average gradient" } else { "sigma in the sums" };
+            if kind.is_training() { "sigma in the average gradient" } else { "sigma in the sums" };
         Section::new(format!("Noise of each {} release", kind.name())).facts([
             ("noise multiplier z", format!("{:.3}", self.noise_multiplier)),
             ("sampling rate q", self.sampling_rate.to_string()),
@@ -277,7 +281,7 @@ impl NoiseReport {
 
 impl fmt::Display for PlanReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(in_lines(&self.sections()).trim_end())
+        f.write_str(format_sections(&self.sections()).trim_end())
     }
 }
 
@@ -291,7 +295,7 @@ mod tests {
     #[test]
     fn the_plan_in_numbers() {
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let report = PlanReport::of(&spec, &[6000, 4500, 3000, 1500, 600]).unwrap();
+        let report = PlanReport::new(&spec, &[6000, 4500, 3000, 1500, 600]).unwrap();
         assert_eq!((report.corrupt, report.quorum, report.min_survivors), (1, 4, 4));
         assert_eq!((report.rounds, report.attempts), (41, 43));
         assert_eq!(report.parameters, 7 * 8 + 8 + 8 + 1);
@@ -314,7 +318,7 @@ mod tests {
         let line = "metric = \"true_positive_rate\"\nby = \"kind\"\ndifference = 0.1\n";
         let spec =
             JobSpec::from_toml(&format!("{JOB}\n{groups}\n[[fairness.gate]]\n{line}")).unwrap();
-        let report = PlanReport::of(&spec, &[6000, 4500, 3000, 1500, 600]).unwrap();
+        let report = PlanReport::new(&spec, &[6000, 4500, 3000, 1500, 600]).unwrap();
         let [GateReport { records, .. }] = report.gate[..] else { panic!("{report}") };
         assert!(records > 50.0, "{records}");
         let said =
@@ -325,14 +329,14 @@ mod tests {
     #[test]
     fn declared_records_must_fit_the_agencies() {
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let error = PlanReport::of(&spec, &[1, 2]).unwrap_err().to_string();
+        let error = PlanReport::new(&spec, &[1, 2]).unwrap_err().to_string();
         assert!(error.contains("2 declared record counts for 5 agencies"), "{error}");
     }
 
     #[test]
     fn mode_none_says_so() {
         let text = JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
-        let report = PlanReport::of(&JobSpec::from_toml(&text).unwrap(), &[9; 5]).unwrap();
+        let report = PlanReport::new(&JobSpec::from_toml(&text).unwrap(), &[9; 5]).unwrap();
         assert!(report.epsilon.is_empty());
         assert!(report.to_string().contains("NO differential privacy"));
         let json = serde_json::to_value(&report).unwrap();

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
 use tracing_subscriber::EnvFilter;
 use tributary_federation::SimulationError;
-use tributary_process::told;
+use tributary_process::format_error_chain;
 
 use crate::{cli, commands};
 
 /// Exit code for evidence that failed verification.
-const REFUSED: u8 = 3;
+const EXIT_NOT_VERIFIED: u8 = 3;
 
 /// Runs the program with this process's arguments.
 pub fn run() -> ExitCode {
@@ -27,16 +27,16 @@ pub fn run_matches(matches: &ArgMatches) -> ExitCode {
     tributary_process::exit_on_closed_pipe();
     let cli = cli::Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     if cli.command.computes() {
-        tributary_process::keep_memory();
+        tributary_process::reexec_with_allocator_settings();
     }
     let filter = EnvFilter::try_from_env("SIMULATE_LOG").unwrap_or_else(|_| EnvFilter::new("warn"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     match commands::run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tributary_process::eprintln_hint!("error: {}", told(error.as_ref()));
+            tributary_process::eprintln_hint!("error: {}", format_error_chain(error.as_ref()));
             let refused = error.downcast_ref().is_some_and(SimulationError::is_refusal);
-            if refused { ExitCode::from(REFUSED) } else { ExitCode::FAILURE }
+            if refused { ExitCode::from(EXIT_NOT_VERIFIED) } else { ExitCode::FAILURE }
         }
     }
 }
@@ -53,7 +53,7 @@ mod tests {
         let source = io::Error::new(io::ErrorKind::NotFound, "no such file");
         let missing = SimulationError::Io { path: PathBuf::from("a.toml"), source };
         let error = anyhow::Error::new(missing).context("the job");
-        assert_eq!(told(error.as_ref()), "the job: a.toml: no such file");
-        assert_eq!(told(anyhow::anyhow!("one").context("two").as_ref()), "two: one");
+        assert_eq!(format_error_chain(error.as_ref()), "the job: a.toml: no such file");
+        assert_eq!(format_error_chain(anyhow::anyhow!("one").context("two").as_ref()), "two: one");
     }
 }

@@ -14,7 +14,7 @@ const TICK: Duration = Duration::from_millis(120);
 
 /// How progress is shown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Form {
+pub enum ProgressFormat {
     /// A bar on a terminal; silent elsewhere.
     #[default]
     Bar,
@@ -52,17 +52,17 @@ impl Event<'_> {
 /// A progress indicator for one phase.
 #[derive(Debug)]
 pub struct Progress {
-    form: Form,
+    form: ProgressFormat,
     bar: ProgressBar,
     rounds: u32,
 }
 
 /// Starts a spinner for a command without a `--progress` option.
 pub fn steps() -> Progress {
-    Form::Bar.steps()
+    ProgressFormat::Bar.steps()
 }
 
-impl Form {
+impl ProgressFormat {
     /// Starts an indicator for steps of unknown length.
     pub fn steps(self) -> Progress {
         self.begin(None, "{spinner} {msg}  {elapsed}")
@@ -79,7 +79,7 @@ impl Form {
 
     /// Reports that all results are in `out`.
     pub fn end(self, out: &Path) {
-        self.tell(&Event::End { out: &out.to_string_lossy() });
+        self.emit(&Event::End { out: &out.to_string_lossy() });
     }
 
     fn begin(self, rounds: Option<u32>, template: &str) -> Progress {
@@ -97,7 +97,7 @@ impl Form {
         Progress { form: self, bar, rounds: rounds.unwrap_or_default() }
     }
 
-    fn tell(self, event: &Event<'_>) {
+    fn emit(self, event: &Event<'_>) {
         if self == Self::Json {
             eprintln!("{}", event.line());
         }
@@ -108,19 +108,19 @@ impl Progress {
     /// Reports the current step.
     pub fn set_message(&self, text: impl Into<String>) {
         let text = text.into();
-        self.form.tell(&Event::Doing { text: &text });
+        self.form.emit(&Event::Doing { text: &text });
         self.bar.set_message(text);
     }
 
     /// Skips `done` restored rounds without counting them in the time estimate.
-    pub fn go_on(&self, done: u32) {
+    pub fn resume_at(&self, done: u32) {
         self.bar.set_position(u64::from(done));
         self.bar.reset_eta();
     }
 
     /// Reports `done` certified rounds, the agencies in the last one, and the cumulative epsilon.
     pub fn round(&self, done: u32, agencies: usize, epsilon: Option<f64>) {
-        self.form.tell(&Event::Round { round: done, of: self.rounds, agencies, epsilon });
+        self.form.emit(&Event::Round { round: done, of: self.rounds, agencies, epsilon });
         let spent = epsilon.map(|epsilon| format!(", epsilon {epsilon:.2}")).unwrap_or_default();
         self.bar.set_position(u64::from(done));
         self.bar.set_message(format!("{agencies} agencies{spent}"));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn only_a_bar_is_drawn() {
-        for form in [Form::Json, Form::Silent] {
+        for form in [ProgressFormat::Json, ProgressFormat::Silent] {
             assert!(form.rounds(3).bar.is_hidden() && form.steps().bar.is_hidden());
         }
     }

@@ -42,7 +42,7 @@ fn question() -> JobSpec {
         "noise_multiplier": 4.0,
     });
     let query = serde_json::from_value(query).unwrap();
-    JobSpec::question(query, "flights", &AGENCIES.map(str::to_owned), 1e-6).unwrap()
+    JobSpec::from_query(query, "flights", &AGENCIES.map(str::to_owned), 1e-6).unwrap()
 }
 
 #[test]

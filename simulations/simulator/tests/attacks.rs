@@ -11,7 +11,7 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::rounds::{self, Setup};
 use tributary_federation::tables::data::all_rows;
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_results::finish::{Finish, finish};
+use tributary_results::finish::{FinishTask, finish};
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::evaluate;
 
@@ -31,11 +31,11 @@ static TOY: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
 });
 
 /// Without any attack.
-static HONEST: LazyLock<Found> = LazyLock::new(|| run("", JOB));
+static HONEST: LazyLock<AttackOutcome> = LazyLock::new(|| run("", JOB));
 
 /// How a run ended.
 #[derive(Debug)]
-struct Found {
+struct AttackOutcome {
     auc: f64,
     /// The backdoor's success rate.
     success: Option<f64>,
@@ -54,7 +54,7 @@ fn scenario(folder: &Path, sections: &str, job: &str) -> Scenario {
     Scenario::load(&folder.join("scenario.toml")).unwrap()
 }
 
-fn run(sections: &str, job: &str) -> Found {
+fn run(sections: &str, job: &str) -> AttackOutcome {
     let dir = tempfile::tempdir().unwrap();
     let scenario = scenario(dir.path(), sections, job);
     let (job, data) = (&scenario.job, scenario.data(dir.path()).unwrap());
@@ -71,7 +71,8 @@ fn run(sections: &str, job: &str) -> Found {
     let outcome = rounds::run(&setup, &mut |round| survivors.push(round.survivors.len())).unwrap();
     // The first round is that of the statistics.
     survivors.remove(0);
-    let replayed = Replay::of(&outcome.evidence.write(&dir.path().join("run")).unwrap()).unwrap();
+    let replayed =
+        Replay::verify(&outcome.evidence.write(&dir.path().join("run")).unwrap()).unwrap();
     let state = replayed.released();
     let model = (&job.model, &job.data);
     let mut trainer = trainers::make(TrainerKind::Reference, model, &tables.assets).unwrap();
@@ -81,7 +82,7 @@ fn run(sections: &str, job: &str) -> Found {
     };
     let triggered = data.load_triggered(&job.data).unwrap();
     let success = triggered.map(|table| measure(&table).accuracy.unwrap());
-    Found { auc: measure(&tables.test).auc.unwrap(), success, survivors }
+    AttackOutcome { auc: measure(&tables.test).auc.unwrap(), success, survivors }
 }
 
 /// Bagdasaryan et al. 2020: three agencies in thirty are outvoted until they multiply what they send. Then the trigger
@@ -164,7 +165,7 @@ fn the_summary_says_how_often_a_trigger_works() {
         conditions: &scenario.conditions,
     };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();
-    let task = Finish {
+    let task = FinishTask {
         run: &outcome.evidence.write(&dir.path().join("run")).unwrap(),
         job: &scenario.job,
         job_path: &scenario.job_path,
@@ -173,7 +174,7 @@ fn the_summary_says_how_often_a_trigger_works() {
         trainer: TrainerKind::Reference,
         timings: Default::default(),
         round_millis: Some(outcome.round_millis),
-        compares: true,
+        with_baselines: true,
         with_trees: false,
         scenario: None,
     };

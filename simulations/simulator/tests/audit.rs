@@ -5,9 +5,9 @@
 use std::sync::LazyLock;
 
 use tributary_audit::{
-    AUDIT_DELTA, Broken, COMPACT, Effort, FilePipeline, MOST_CHECKS, Mutant, NodePipeline, Report,
-    Subject, Verdict, add_compact, add_planted, add_planted_analyses, built_in_job, run,
-    run_releases, state,
+    AUDIT_DELTA, DEFAULT_COMPACT_RESOLUTION, Effort, FilePipeline, MAX_CHECKS, Mutant,
+    MutantPipeline, NodePipeline, Report, Subject, Verdict, add_compact, add_planted,
+    add_planted_analyses, annotate_statement, built_in_job, run, run_releases,
 };
 use tributary_federation::trainers::TrainerKind;
 
@@ -26,12 +26,12 @@ const SMALL: Effort = Effort {
 };
 
 /// Audits a broken pipeline, which at least these checks must catch.
-fn caught(mutant: Mutant, by: &[&str]) {
-    caught_with(SMALL, mutant, by);
+fn assert_caught(mutant: Mutant, by: &[&str]) {
+    assert_caught_with(SMALL, mutant, by);
 }
 
-fn caught_with(effort: Effort, mutant: Mutant, by: &[&str]) {
-    let report = run_releases(&subject(), &mut Broken::new(mutant), effort, 1).unwrap();
+fn assert_caught_with(effort: Effort, mutant: Mutant, by: &[&str]) {
+    let report = run_releases(&subject(), &mut MutantPipeline::new(mutant), effort, 1).unwrap();
     assert!(!report.passed, "{mutant:?} is not caught:\n{report}");
     let failed = report.failed();
     for check in by {
@@ -44,12 +44,12 @@ const MORE: Effort = Effort { repetitions: 5000, ..SMALL };
 
 #[test]
 fn a_missing_noise_share_is_caught() {
-    caught(Mutant::ShareMissing, &["noise.deviation"]);
+    assert_caught(Mutant::ShareMissing, &["noise.deviation"]);
 }
 
 #[test]
 fn shares_too_small_by_the_root_of_the_honest_nodes_are_caught() {
-    caught_with(
+    assert_caught_with(
         MORE,
         Mutant::SharesTooSmall,
         &["noise.deviation", "black-box.all-records.at-0.01"],
@@ -58,54 +58,58 @@ fn shares_too_small_by_the_root_of_the_honest_nodes_are_caught() {
 
 #[test]
 fn half_the_noise_is_caught() {
-    caught_with(MORE, Mutant::HalfSigma, &["noise.deviation", "black-box.all-records.at-0.01"]);
+    assert_caught_with(
+        MORE,
+        Mutant::HalfSigma,
+        &["noise.deviation", "black-box.all-records.at-0.01"],
+    );
 }
 
 #[test]
 fn gradients_that_are_not_clipped_are_caught() {
-    caught(Mutant::NoClip, &["sensitivity.alone", "black-box.all-records.at-0.01"]);
+    assert_caught(Mutant::NoClip, &["sensitivity.alone", "black-box.all-records.at-0.01"]);
 }
 
 #[test]
 fn a_mean_in_place_of_a_sum_is_caught() {
-    caught(Mutant::MeanForSum, &["sensitivity.against"]);
+    assert_caught(Mutant::MeanForSum, &["sensitivity.against"]);
 }
 
 #[test]
 fn noise_used_twice_is_caught() {
-    caught(Mutant::NoiseReused, &["noise.rounds"]);
-    caught(Mutant::NoiseFrozen, &["noise.deviation", "black-box.all-records.at-0.01"]);
+    assert_caught(Mutant::NoiseReused, &["noise.rounds"]);
+    assert_caught(Mutant::NoiseFrozen, &["noise.deviation", "black-box.all-records.at-0.01"]);
 }
 
 #[test]
 fn noise_that_nodes_have_in_common_is_caught() {
-    caught(Mutant::NoiseShared, &["noise.deviation"]);
+    assert_caught(Mutant::NoiseShared, &["noise.deviation"]);
 }
 
 #[test]
 fn noise_that_coordinates_have_in_common_is_caught() {
-    caught(Mutant::NoiseRepeated, &["noise.coordinates"]);
+    assert_caught(Mutant::NoiseRepeated, &["noise.coordinates"]);
 }
 
 #[test]
 fn batches_of_fixed_size_are_caught() {
-    caught(Mutant::FixedSize, &["sampling.sizes", "sampling.records"]);
+    assert_caught(Mutant::FixedSize, &["sampling.sizes", "sampling.records"]);
 }
 
 #[test]
 fn no_sampling_at_all_is_caught() {
-    caught(Mutant::AlwaysIn, &["sampling.sizes", "sampling.inclusion"]);
+    assert_caught(Mutant::AlwaysIn, &["sampling.sizes", "sampling.inclusion"]);
 }
 
 #[test]
 fn a_sample_used_twice_is_caught() {
-    caught(Mutant::SampleReused, &["sampling.rounds"]);
+    assert_caught(Mutant::SampleReused, &["sampling.rounds"]);
 }
 
 #[test]
 fn rounding_that_is_biased_is_caught() {
-    caught(Mutant::RoundingDown, &["rounding.unbiased"]);
-    caught(Mutant::RoundingToNearest, &["rounding.unbiased"]);
+    assert_caught(Mutant::RoundingDown, &["rounding.unbiased"]);
+    assert_caught(Mutant::RoundingToNearest, &["rounding.unbiased"]);
 }
 
 /// Enough for faults that show without the black box.
@@ -119,30 +123,30 @@ const LITTLE: Effort = Effort {
 };
 
 /// The same for a fault that only compact encoding can have.
-fn caught_in_compact(mutant: Mutant, by: &str) {
+fn assert_caught_in_compact(mutant: Mutant, by: &str) {
     assert!(mutant.needs_compact());
-    let subject = subject().compact(COMPACT).unwrap();
-    let report = run_releases(&subject, &mut Broken::new(mutant), LITTLE, 1).unwrap();
+    let subject = subject().compact(DEFAULT_COMPACT_RESOLUTION).unwrap();
+    let report = run_releases(&subject, &mut MutantPipeline::new(mutant), LITTLE, 1).unwrap();
     assert!(report.failed().contains(&by), "{mutant:?}: {by} does not fail:\n{report}");
 }
 
 #[test]
 fn faults_of_the_compact_encoding_are_caught() {
-    caught_in_compact(Mutant::RotationOwn, "rounding.largest");
-    caught_in_compact(Mutant::RotationStretched, "sensitivity.alone");
-    caught_in_compact(Mutant::RoundingShared, "rounding.coordinates");
-    caught_in_compact(Mutant::RoundingUncounted, "noise.deviation");
+    assert_caught_in_compact(Mutant::RotationOwn, "rounding.largest");
+    assert_caught_in_compact(Mutant::RotationStretched, "sensitivity.alone");
+    assert_caught_in_compact(Mutant::RoundingShared, "rounding.coordinates");
+    assert_caught_in_compact(Mutant::RoundingUncounted, "noise.deviation");
 }
 
 #[test]
 fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
-    let subject = subject().compact(COMPACT).unwrap();
+    let subject = subject().compact(DEFAULT_COMPACT_RESOLUTION).unwrap();
     for (mutant, by) in [
         (Mutant::MeanForSum, "sensitivity.against"),
         (Mutant::FixedSize, "sampling.sizes"),
         (Mutant::NoiseReused, "noise.rounds"),
     ] {
-        let report = run_releases(&subject, &mut Broken::new(mutant), LITTLE, 1).unwrap();
+        let report = run_releases(&subject, &mut MutantPipeline::new(mutant), LITTLE, 1).unwrap();
         assert!(report.failed().contains(&by), "{mutant:?}: {by} does not fail:\n{report}");
     }
 }
@@ -195,7 +199,7 @@ fn files_that_are_read_or_counted_wrongly_are_caught() {
         (Mutant::PartsMixed, &["planted.parts"]),
         (Mutant::HalfSigma, &["planted.noise"]),
     ] {
-        let report = planted(&mut Broken::new(mutant));
+        let report = planted(&mut MutantPipeline::new(mutant));
         let failed = report.failed();
         for check in by {
             assert!(failed.contains(check), "{mutant:?}: {check} does not fail:\n{report}");
@@ -205,7 +209,7 @@ fn files_that_are_read_or_counted_wrongly_are_caught() {
 
 #[test]
 fn the_compact_encoding_passes_at_every_resolution() {
-    for (seed, resolution) in [(1, COMPACT), (2, 0.25), (3, 100.0)] {
+    for (seed, resolution) in [(1, DEFAULT_COMPACT_RESOLUTION), (2, 0.25), (3, 100.0)] {
         let subject = subject().compact(resolution).unwrap();
         let report = run_releases(&subject, &mut NodePipeline, LITTLE, seed).unwrap();
         assert!(report.passed, "resolution {resolution}, seed {seed}:\n{report}");
@@ -241,13 +245,21 @@ fn the_whole_audit_passes_and_says_so_and_is_repeatable() {
     let audit = || {
         let (subject, quiet) = (subject(), &mut |_: &str, _, _| {});
         let mut report = run(&subject, &mut NodePipeline, SMALL, 3, quiet).unwrap();
-        add_compact(&mut report, &subject, &mut NodePipeline, SMALL, COMPACT, quiet).unwrap();
+        add_compact(
+            &mut report,
+            &subject,
+            &mut NodePipeline,
+            SMALL,
+            DEFAULT_COMPACT_RESOLUTION,
+            quiet,
+        )
+        .unwrap();
         add_planted(&mut report, &mut NodePipeline, SMALL, quiet).unwrap();
         report
     };
     let report = audit();
     assert!(report.passed && report.failed().is_empty(), "{report}");
-    assert!(report.checks.len() <= MOST_CHECKS);
+    assert!(report.checks.len() <= MAX_CHECKS);
     assert_eq!(report, audit());
     let text = report.to_string();
     assert!(text.contains("sampler.sigma-100000.chi-square") && text.contains("\nPASS: "));
@@ -294,11 +306,11 @@ fn the_bound_goes_into_the_statement_it_belongs_to_and_no_other() {
         audit_lower_bound: 0.25,
         ..run_releases(&subject, &mut NodePipeline, SMALL, 1).unwrap()
     };
-    let stated = state(&statement, &subject, &report).unwrap();
+    let stated = annotate_statement(&statement, &subject, &report).unwrap();
     assert_eq!(stated.about.audit_lower_bound, Some(0.25));
     let refuted = Report { audit_lower_bound: 1e3, ..report.clone() };
-    assert!(state(&statement, &subject, &refuted).unwrap_err().is_refusal());
+    assert!(annotate_statement(&statement, &subject, &refuted).unwrap_err().is_refusal());
     let other = Subject::new(&job, &[5; 7], TrainerKind::Reference).unwrap();
-    let error = state(&statement, &other, &report).unwrap_err();
+    let error = annotate_statement(&statement, &other, &report).unwrap_err();
     assert!(error.to_string().contains("--declared"), "{error}");
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use tributary_federation::conditions::Protocol;
 use tributary_federation::rounds::{Setup, run};
 use tributary_federation::trainers::TrainerKind;
-use tributary_results::finish::{Finish, finish};
+use tributary_results::finish::{FinishTask, finish};
 use tributary_results::summary::Summary;
 use tributary_scenario_loader::scenario::Scenario;
 
@@ -29,12 +29,12 @@ fn a_run_says_what_matters_to_its_trees() {
     let out = dir.path().join("out");
     let data = scenario.data(&out).unwrap();
     let declared = data.load(&scenario.job.agencies, &scenario.job.data).unwrap().sizes();
-    scenario.settle(&declared);
+    scenario.choose_hyperparameters(&declared);
     let (job, trainer) = (&scenario.job, TrainerKind::Reference);
     let (seed, conditions) = (scenario.seed, &scenario.conditions);
     let setup = Setup { job, data: &data, declared: &declared, trainer, seed, conditions };
     let outcome = run(&setup, &mut |_| ()).unwrap();
-    let task = Finish {
+    let task = FinishTask {
         run: &outcome.evidence.write(&out.join("run")).unwrap(),
         job,
         job_path: &scenario.job_path,
@@ -43,7 +43,7 @@ fn a_run_says_what_matters_to_its_trees() {
         trainer,
         timings: Default::default(),
         round_millis: Some(outcome.round_millis),
-        compares: false,
+        with_baselines: false,
         with_trees: false,
         scenario: None,
     };

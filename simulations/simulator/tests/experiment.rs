@@ -132,7 +132,10 @@ fn every_mistake_is_named_before_anything_is_trained() {
         ("seeds = 0", "at least one"),
         ("compare = [\"poled\"]", "`pooled`"),
         ("[[vary]]\nepsilom = 1", "unknown setting `epsilom`; did you mean `epsilon`?"),
-        ("[[vary]]\nalgorithm = \"fedavgg\"", "unknown algorithm `fedavgg`; did you mean `fedavg`?"),
+        (
+            "[[vary]]\nalgorithm = \"fedavgg\"",
+            "unknown algorithm `fedavgg`; did you mean `fedavg`?",
+        ),
         ("[[vary]]\ntraining.round = 1", "training.round: unknown field `round`"),
         ("[[vary]]\ntraining.round = 1", "did you mean `rounds`?"),
         ("[[vary]]\nmode = \"recrod\"", "unknown variant `recrod`, did you mean `record`?"),

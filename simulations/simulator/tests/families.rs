@@ -17,8 +17,8 @@ use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, LabelSpec, LocalSpec, OptimiserKind, PrivacyMode};
-use tributary_model_files::export::read_described;
-use tributary_results::finish::{Finish, finish};
+use tributary_model_files::export::read_with_description;
+use tributary_results::finish::{FinishTask, finish};
 use tributary_results::summary::Summary;
 
 const SURVIVAL: &str = include_str!("../../scenarios/demo/survival.toml");
@@ -93,7 +93,7 @@ fn run(
     let conditions = &Conditions::default();
     let setup = Setup { job, data: &data, declared: &declared, trainer, seed: 5, conditions };
     let outcome = rounds::run(&setup, &mut |_| ())?;
-    let task = Finish {
+    let task = FinishTask {
         run: &outcome.evidence.write(&out.join("run")).unwrap(),
         job,
         job_path: Path::new("job.toml"),
@@ -102,7 +102,7 @@ fn run(
         trainer,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares,
+        with_baselines: compares,
         with_trees: false,
         scenario: None,
     };
@@ -158,11 +158,11 @@ fn times_to_an_event_are_learned_in_every_mode() {
         assert!(concordance > least, "{what}: {concordance}");
         assert!(summary.pooled_test_auc.unwrap() > 0.65, "{what}: {:?}", summary.pooled_test_auc);
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
-        assert_eq!((summary.measure(), summary.parameters), ("concordance", 6 + 9));
+        assert_eq!((summary.metric_name(), summary.parameters), ("concordance", 6 + 9));
         let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
         assert!(page.contains("Harrell"), "{what}");
         let (description, parameters) =
-            read_described(&dir.path().join("model.safetensors")).unwrap();
+            read_with_description(&dir.path().join("model.safetensors")).unwrap();
         assert_eq!(description.model, job.model);
         if job.privacy.mode == PrivacyMode::None {
             // Age, pay, years, and the branches trade, care, building.
@@ -215,7 +215,7 @@ fn images_are_learned_in_every_mode() {
         assert!(summary.test_accuracy > Some(least), "{what}: {}", summary.quality());
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
         let (description, parameters) =
-            read_described(&dir.path().join("model.safetensors")).unwrap();
+            read_with_description(&dir.path().join("model.safetensors")).unwrap();
         assert_eq!((description.model, parameters.len()), (job.model, 6 * 10 + 3 * (24 + 1)));
     }
 }
@@ -282,7 +282,7 @@ fn gaps_are_filled_in_every_mode() {
         assert!(bits.federated < 3.0, "{what}: {bits:?}");
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
         let (description, parameters) =
-            read_described(&dir.path().join("model.safetensors")).unwrap();
+            read_with_description(&dir.path().join("model.safetensors")).unwrap();
         assert_eq!((&description.model, parameters.len()), (&job.model, 2_783));
         let config = std::fs::read_to_string(dir.path().join("config.json")).unwrap();
         assert!(config.contains("BertForMaskedLM"), "{config}");
@@ -362,7 +362,7 @@ fn numbers_are_learned_in_every_mode() {
         if compares {
             assert!(error.pooled.unwrap() < 0.05 && error.silos.len() == 5, "{what}: {error:?}");
         }
-        assert_eq!(summary.measure(), "mean squared error");
+        assert_eq!(summary.metric_name(), "mean squared error");
         assert_eq!((summary.test_auc, summary.test_accuracy), (None, None));
         assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
         if !job.privacy.mode.is_private() {

@@ -10,7 +10,7 @@ use tributary_federation::conditions::{Conditions, Protocol};
 use tributary_federation::rounds::{self, Setup};
 use tributary_federation::trainers::TrainerKind;
 use tributary_job::JobSpec;
-use tributary_results::finish::{Finish, finish};
+use tributary_results::finish::{FinishTask, finish};
 use tributary_results::summary::Summary;
 use tributary_results::verify::verify;
 use tributary_scenario_loader::scenario::Scenario;
@@ -39,7 +39,7 @@ fn run(out: &Path, line: &str) -> Summary {
         conditions: &Conditions { protocol: Protocol::Full, ..Conditions::default() },
     };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();
-    let task = Finish {
+    let task = FinishTask {
         run: &outcome.evidence.write(&out.join("run")).unwrap(),
         job: &scenario.job,
         job_path: &scenario.job_path,
@@ -48,7 +48,7 @@ fn run(out: &Path, line: &str) -> Summary {
         trainer: TrainerKind::Reference,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares: false,
+        with_baselines: false,
         with_trees: false,
         scenario: None,
     };
@@ -80,7 +80,7 @@ fn a_gap_is_explained_and_no_card_can_hide_it() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), "metric = \"selection_rate\", difference = 0.001");
     let found = summary.fairness.as_ref().unwrap();
-    assert!(!found.may_leave() && summary.rounds == 9, "{found}");
+    assert!(!found.may_release() && summary.rounds == 9, "{found}");
     let attribution = found.attribution.as_ref().unwrap();
     assert_eq!((attribution.agencies.len(), attribution.is_ranked_only), (5, true));
     let verdict = verify(dir.path(), None).unwrap().to_string();

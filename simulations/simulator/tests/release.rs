@@ -10,7 +10,7 @@ use tributary_evidence::replay::Replay;
 use tributary_evidence::{SOURCES, WITHDRAWALS, sources};
 use tributary_federation::evidence::RunDir;
 use tributary_federation::rounds;
-use tributary_job::catalogue::{DatasetCard, Facts, card_digest};
+use tributary_job::catalogue::{DatasetCard, RegistrationFacts, card_digest};
 use tributary_job::source::{
     ApprovalKind, SignedSource, SignedWithdrawal, SourceStatement, withdrawal_digest,
 };
@@ -135,7 +135,7 @@ impl Released {
         change_card: impl FnOnce(&mut ModelCard),
     ) {
         let run = self.evidence();
-        let replayed = Replay::of(&run).unwrap();
+        let replayed = Replay::verify(&run).unwrap();
         let mut lineage = lineage::build(&run, &replayed, None).unwrap();
         change(&mut lineage);
         let pem = self.key.public_pem();
@@ -164,7 +164,7 @@ fn identity(name: &str) -> Identity {
 fn source(job: &Job, agency: &str, key: &Identity) -> SignedSource {
     let text = "title = \"T\"\ndescription = \"D\"\ncontact = { name = \"N\", email = \"a@b.c\" }\n\
                 terms = { permission = \"GRU\" }\n";
-    let facts = Facts {
+    let facts = RegistrationFacts {
         agency: agency.into(),
         dataset: job.spec().dataset.clone(),
         records: 1000,
@@ -203,8 +203,7 @@ fn evidence_proves_a_release_and_names_what_it_says_otherwise() {
     // A correctly signed but false lineage.
     released.write(|lineage| lineage.datasets[0].declared_records += 1);
     let (findings, _) = verdict(&dir, None, Some(run.root()));
-    let said =
-        "lineage.json: .datasets[0].declared_records of job toy does not match the evidence";
+    let said = "lineage.json: .datasets[0].declared_records of job toy does not match the evidence";
     assert_eq!(findings, [said]);
     // The lineage names agencies although the job forbids it.
     released.write(|lineage| lineage.hides_agencies = false);
@@ -330,7 +329,7 @@ fn a_survivor_without_a_source_is_named_in_jobs_that_know_them() {
     let results = toy::copy();
     let run = RunDir::find(results.path()).unwrap();
     let _ = std::fs::remove_file(run.root().join(SOURCES));
-    let mut replayed = Replay::of(&run).unwrap();
+    let mut replayed = Replay::verify(&run).unwrap();
     let manifest: Manifest = replayed.job.manifest().clone();
     let mut found = |version| {
         replayed.job = Job::new(Manifest { version, ..manifest.clone() }).unwrap();

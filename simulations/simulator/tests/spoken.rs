@@ -80,7 +80,7 @@ fn says_what_the_held_out_windows_say(name: &str) {
     (privacy.mode, privacy.epsilon) = (PrivacyMode::None, None);
     let mut states = Vec::new();
     let replayed = run(&scenario, dir.path(), |state| states.push(state.clone()));
-    let points = replayed.points();
+    let points = replayed.evaluation_points();
     assert_eq!(points.iter().map(|p| p.trained).collect::<Vec<_>>(), [2, 4, 6]);
 
     let data = scenario.data(dir.path()).unwrap();
@@ -112,7 +112,7 @@ fn says_what_the_held_out_windows_say(name: &str) {
     let losses: Vec<f64> = points.iter().map(|p| p.measured.unwrap().log_loss.value).collect();
     assert!(losses.is_sorted_by(|a, b| a > b), "it learns: {losses:?}");
     // The best model is released, and its card reports the loss in bits.
-    let card = ModelCard::of(&replayed.job, &replayed.state, replayed.sums());
+    let card = ModelCard::from_state(&replayed.job, &replayed.state, replayed.sums());
     let card = card.unwrap().to_string();
     for part in
         ["| bits_per_token |", "| perplexity |", "windows of text", "bits a token", "the 3rd"]
@@ -134,6 +134,6 @@ fn a_private_language_job_ends_early_by_its_evaluations() {
     evaluation.noise_multiplier = 3.0;
     let replayed = run(&scenario, dir.path(), |_| ());
     assert!(replayed.job.plan().stops(&replayed.state));
-    assert_eq!((replayed.state.completed, replayed.points().len()), (6, 2));
+    assert_eq!((replayed.state.completed, replayed.evaluation_points().len()), (6, 2));
     assert!(replayed.job.plan().epsilon().unwrap().unwrap().epsilon <= 8.0);
 }

@@ -14,8 +14,8 @@ use tributary_federation::evidence::RunDir;
 use tributary_federation::rounds::{self, Setup};
 use tributary_federation::trainers::TrainerKind;
 use tributary_job::evaluation::{Keep, Metric, StoppingSpec};
-use tributary_model_files::export::read_described;
-use tributary_results::finish::{Finish, finish};
+use tributary_model_files::export::read_with_description;
+use tributary_results::finish::{FinishTask, finish};
 use tributary_results::summary::Summary;
 use tributary_results::verify::verify;
 use tributary_scenario_loader::scenario::Scenario;
@@ -49,7 +49,7 @@ fn run(out: &Path, stopping: Option<StoppingSpec>, keep: Keep) -> Summary {
         conditions: &scenario.conditions,
     };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();
-    let task = Finish {
+    let task = FinishTask {
         run: &outcome.evidence.write(&out.join("run")).unwrap(),
         job: &scenario.job,
         job_path: &scenario.job_path,
@@ -58,7 +58,7 @@ fn run(out: &Path, stopping: Option<StoppingSpec>, keep: Keep) -> Summary {
         trainer: TrainerKind::Reference,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares: false,
+        with_baselines: false,
         with_trees: false,
         scenario: None,
     };
@@ -107,9 +107,9 @@ fn a_job_that_no_longer_improves_ends_early_and_anybody_can_check_it() {
     for part in ["13 of 49 certified", "ended the job early", which, "card"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
     }
-    let replayed = Replay::of(&RunDir::find(dir).unwrap()).unwrap();
+    let replayed = Replay::verify(&RunDir::find(dir).unwrap()).unwrap();
     assert!(replayed.job.plan().stops(&replayed.state));
-    let (_, parameters) = read_described(&dir.join("model.safetensors")).unwrap();
+    let (_, parameters) = read_with_description(&dir.join("model.safetensors")).unwrap();
     assert_eq!(parameters, replayed.state.released());
     let best = replayed.state.evaluations.as_ref().unwrap().best.as_ref().unwrap();
     assert_eq!(Some(best.evaluation), released.evaluation);
@@ -141,7 +141,7 @@ fn a_card_that_says_otherwise_than_the_evidence_is_refused() {
 /// statement about another job.
 #[test]
 fn a_statement_that_leaves_evaluations_out_is_refused() {
-    let replayed = Replay::of(&RunDir::find(STOPPED.path()).unwrap()).unwrap();
+    let replayed = Replay::verify(&RunDir::find(STOPPED.path()).unwrap()).unwrap();
     let mut fewer = replayed.job.plan().privacy.clone().unwrap();
     let evaluations = fewer.others.iter_mut().find(|planned| planned.kind == "evaluation").unwrap();
     // Eight evaluations and five spare attempts.
@@ -202,7 +202,7 @@ fn the_example_is_a_valid_job_and_says_what_it_costs() {
     let text = include_str!("../../scenarios/stopping-job.toml");
     let job = tributary_job::JobSpec::from_toml(text).unwrap();
     let declared = [6000, 4500, 3000, 1500, 600];
-    let report = tributary_simulator::plan_report::PlanReport::of(&job, &declared).unwrap();
+    let report = tributary_simulator::plan_report::PlanReport::new(&job, &declared).unwrap();
     assert_eq!((report.rounds, report.evaluations), (49, Some([8, 13])));
     assert!(report.to_string().contains("8, up to 13 attempts"), "{report}");
     // The author's file goes through the form in which jobs are submitted.

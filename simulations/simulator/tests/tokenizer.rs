@@ -4,7 +4,7 @@
 
 use tributary_data::assets::file_sha256;
 use tributary_federation::trainers;
-use tributary_inference::tokenizer::{Options, lines, run};
+use tributary_inference::tokenizer::{Options, job_snippet, run};
 use tributary_job::spec::TokenizerSpec;
 use tributary_job::{JobSpec, Normalisation, ParameterLayout};
 use tributary_model_files::description::ModelDescription;
@@ -18,7 +18,7 @@ fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
     let folder = tempfile::tempdir().unwrap();
     let mut job = JobSpec::from_toml(include_str!("../../scenarios/babble-job.toml")).unwrap();
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
-    let layout = ParameterLayout::of(&job.model, inputs, outputs);
+    let layout = ParameterLayout::from_model(&job.model, inputs, outputs);
     let describe = |job: &JobSpec| {
         let (job, normalisation) = (job.clone(), Normalisation::identity(0));
         ModelDescription {
@@ -43,7 +43,7 @@ fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
     assert!((300..=400).contains(vocabulary), "{vocabulary}");
     // An untrained model generates random letters, but many pairs still repeat.
     assert!(written.bytes > 4_000 && written.tokens < written.bytes, "{written:?}");
-    assert!(lines(&written.spec, &out).contains(sha256));
+    assert!(job_snippet(&written.spec, &out).contains(sha256));
     // The same seed writes the same text.
     assert_eq!(run(&options, &|_| ()).unwrap().spec, written.spec);
     // The next job takes it.
@@ -54,7 +54,7 @@ fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
     let folder = folder.path().join("next");
     std::fs::create_dir(&folder).unwrap();
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
-    let layout = ParameterLayout::of(&job.model, inputs, outputs);
+    let layout = ParameterLayout::from_model(&job.model, inputs, outputs);
     let metadata = describe(&job).to_metadata().unwrap();
     let path = folder.join("model.safetensors");
     write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();

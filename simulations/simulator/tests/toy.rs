@@ -16,8 +16,8 @@ use tributary_federation::rounds::{self, Setup};
 use tributary_federation::trainers::TrainerKind;
 use tributary_job::evaluation::EvaluationSpec;
 use tributary_job::spec::{AdaptiveClip, FeatureSpec, LocalSpec, OptimiserKind, PrivacyMode};
-use tributary_model_files::export::{ModelFile, read_described, read_model, write_model};
-use tributary_results::finish::{Finish, finish};
+use tributary_model_files::export::{ModelFile, read_model, read_with_description, write_model};
+use tributary_results::finish::{FinishTask, finish};
 use tributary_results::report;
 use tributary_results::summary::Summary;
 use tributary_results::verify::verify;
@@ -60,7 +60,7 @@ fn try_run(
         conditions: &scenario.conditions,
     };
     let outcome = rounds::run(&setup, &mut |_| ())?;
-    let task = Finish {
+    let task = FinishTask {
         run: &outcome.evidence.write(&out.join("run")).unwrap(),
         job: &scenario.job,
         job_path: &scenario.job_path,
@@ -69,7 +69,7 @@ fn try_run(
         trainer: TrainerKind::Reference,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        compares,
+        with_baselines: compares,
         with_trees: false,
         scenario: None,
     };
@@ -232,7 +232,7 @@ fn a_model_or_a_page_that_tells_another_story_than_the_evidence_is_refused() {
     let dir = copy();
     let path = dir.path().join("model.safetensors");
     let run = RunDir::find(dir.path()).unwrap();
-    let layout = Replay::of(&run).unwrap().job.plan().layout.clone();
+    let layout = Replay::verify(&run).unwrap().job.plan().layout.clone();
     let ModelFile { parameters, metadata } = read_model(&path, &layout).unwrap();
     for key in ["from_job", "rounds", "certificate", "held_out"] {
         let key = format!("tributary.{key}");
@@ -278,7 +278,8 @@ fn a_card_says_nothing_of_sums_whose_size_no_evidence_has() {
     // The privacy statement also claims no noise or masking that was not used.
     let statement = |folder: &Path| {
         let statement = std::fs::read_to_string(folder.join("privacy-statement.json")).unwrap();
-        let words = serde_json::from_str::<PrivacyStatement>(&statement).unwrap().in_words();
+        let words =
+            serde_json::from_str::<PrivacyStatement>(&statement).unwrap().summary_sentences();
         words.concat() + &statement
     };
     let text = statement(dir.path());
@@ -345,7 +346,7 @@ fn scaffold_goes_on_through_losses_and_verifies() {
     assert_eq!((summary.dropped.len(), summary.attempts), (0, summary.rounds + 2));
     let verdict = verify(dir.path(), None).unwrap().to_string();
     assert!(verdict.contains("11 of 11 certified"), "{verdict}");
-    let state = Replay::of(&RunDir::find(dir.path()).unwrap()).unwrap().state;
+    let state = Replay::verify(&RunDir::find(dir.path()).unwrap()).unwrap().state;
     let control = state.control.unwrap();
     assert!(control.iter().any(|c| *c != 0.0) && control.iter().all(|c| c.abs() < 1.0));
     let (quality, best) = (summary.quality(), summary.best_silo().unwrap().1);
@@ -386,17 +387,17 @@ fn agencies_keep_a_layer_for_themselves() {
     assert!(quality > best - 0.05, "{quality} against {best}");
     let verdict = verify(dir.path(), None).unwrap().to_string();
     assert!(verdict.contains("9 of 9 certified"), "{verdict}");
-    let (released, shared) = read_described(&dir.path().join("model.safetensors")).unwrap();
+    let (released, shared) = read_with_description(&dir.path().join("model.safetensors")).unwrap();
     assert_eq!((&released.personal, shared.len()), (&summary.personal, 64));
     let run = RunDir::find(dir.path()).unwrap();
-    let model = |agency: &str| read_described(&run.model(agency)).unwrap().1;
+    let model = |agency: &str| read_with_description(&run.model(agency)).unwrap().1;
     let (north, isle) = (model("north"), model("isle"));
     assert_eq!((&north[..64], &isle[..64]), (&shared[..], &shared[..]));
     assert_ne!(north[64..], isle[64..]);
     // The evidence verifies without the agencies' models, but cannot measure their quality.
     std::fs::remove_dir_all(run.root().join("models")).unwrap();
-    let replayed = Replay::of(&run).unwrap();
-    let problem = tributary_analysis::personal::models(&run, &replayed).unwrap_err();
+    let replayed = Replay::verify(&run).unwrap();
+    let problem = tributary_analysis::personal::load_models(&run, &replayed).unwrap_err();
     assert!(problem.to_string().contains("agency-node model export"), "{problem}");
 }
 
@@ -473,7 +474,7 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
     assert!(summary.epsilon.unwrap() <= 8.0 + 1e-9);
     let verdict = verify(dir.path(), None).unwrap().to_string();
     let run = RunDir::find(dir.path()).unwrap();
-    let state = Replay::of(&run).unwrap().state;
+    let state = Replay::verify(&run).unwrap().state;
     let clip = 100.0 * state.clip_factor();
     assert!(clip < 3.0, "{clip}: {verdict}");
     // The agency that was offline received the adapted clip norm with the state, and rejoined.
@@ -644,7 +645,7 @@ fn a_changed_manifest_statement_or_model_is_refused() {
 #[test]
 fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
     let run = RunDir::find(RESULTS.path()).unwrap();
-    let mut replayed = Replay::of(&run).unwrap();
+    let mut replayed = Replay::verify(&run).unwrap();
     let build = tributary_results::statement::build;
     let truth = build(&replayed).unwrap();
     let mut fewer = truth.job().unwrap();

@@ -290,7 +290,7 @@ fn a_few_digits_are_told_apart_better_by_convolutions_than_by_softmax_regression
     let mistakes = |model: ModelSpec| {
         let trainer = trainers::make(TrainerKind::Auto, (&model, &job.data), &Assets::none());
         let mut trainer = trainer.unwrap();
-        let initial = ParameterLayout::of(&model, inputs, 10).initial_parameters(1);
+        let initial = ParameterLayout::from_model(&model, inputs, 10).initial_parameters(1);
         let optimiser = Optimiser::Adam { learning_rate: 0.005 };
         let settings =
             LocalTraining { epochs: 12, batch_size: 64, optimiser, seed: 1, proximal: 0.0 };

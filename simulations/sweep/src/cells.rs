@@ -19,15 +19,15 @@ use tributary_model_files::provenance::sha256;
 
 use tributary_analysis::personal;
 use tributary_evidence::replay::{Replay, replay};
-use tributary_federation::error::{SimulationError, json, make_folder, replace_file};
+use tributary_federation::error::{SimulationError, make_folder, replace_file, to_json_bytes};
 use tributary_federation::parallel;
-use tributary_federation::rounds::{self, KeptRounds, Setup};
+use tributary_federation::rounds::{self, SavedRounds, Setup};
 
 /// Folder of results that were displaced by others of the same name.
-const EARLIER: &str = "earlier";
+const ARCHIVE_FOLDER: &str = "earlier";
 
 /// Extension of the folder with a cell's saved rounds.
-const ROUNDS: &str = "rounds";
+const ROUNDS_EXTENSION: &str = "rounds";
 
 /// Receives short progress messages.
 pub type ProgressCallback<'a> = &'a (dyn Fn(&str) + Sync);
@@ -38,9 +38,9 @@ pub struct CellsDone {
     /// Cells with a result, including cached ones.
     pub done: usize,
     /// Total number of cells.
-    pub of: usize,
+    pub total: usize,
     /// Estimated remaining time; unknown until this run has finished a cell.
-    pub left: Option<Duration>,
+    pub remaining: Option<Duration>,
 }
 
 /// Results below a folder, one file each. Several processes may use it at the same time.
@@ -49,11 +49,11 @@ pub struct ResultCache(PathBuf);
 
 /// The outcome of a finished federation.
 #[derive(Debug)]
-pub struct Trained {
+pub struct TrainedFederation {
     /// The verified replay of its evidence.
     pub replay: Replay,
     /// Each agency's personalised model; empty if all tensors are shared.
-    pub own: BTreeMap<String, Vec<f32>>,
+    pub personalised: BTreeMap<String, Vec<f32>>,
     /// Epsilon of the plan; `None` without privacy.
     pub epsilon: Option<f64>,
     /// Wall-clock milliseconds of each round.
@@ -77,31 +77,32 @@ impl ResultCache {
         &self,
         cells: &[(&str, String)],
         jobs: NonZeroUsize,
-        (tell, count): (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
+        (on_status, count): (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
         train: impl Fn(usize, ProgressCallback<'_>) -> Result<T, SimulationError> + Sync,
     ) -> (Vec<T>, Option<SimulationError>) {
         let found = |(at, (name, key)): (usize, &(&str, String))| Some((at, self.find(name, key)?));
         let mut results: BTreeMap<usize, T> = cells.iter().enumerate().filter_map(found).collect();
         let left: Vec<usize> = (0..cells.len()).filter(|at| !results.contains_key(at)).collect();
-        let (kept, to_train, started) = (results.len(), left.len(), Instant::now());
+        let (saved, to_train, started) = (results.len(), left.len(), Instant::now());
         let trained = AtomicUsize::new(0);
         let ready = |done: usize| {
             trained.store(done, Ordering::Relaxed);
-            let left = left_of(done, to_train, started);
-            count(CellsDone { done: kept + done, of: cells.len(), left });
+            let left = estimate_remaining(done, to_train, started);
+            count(CellsDone { done: saved + done, total: cells.len(), remaining: left });
         };
         ready(0);
         let work = |at: usize| {
             let (name, key) = &cells[at];
-            let say = |text: &str| {
+            let report = |text: &str| {
                 let done = trained.load(Ordering::Relaxed);
-                tell(&format!("{text}{}", ahead(done, to_train, started)));
+                on_status(&format!("{text}{}", progress_suffix(done, to_train, started)));
             };
-            say(name);
-            let failed = self.failed(name);
+            report(name);
+            let failed = self.failure_marker_path(name);
             // Remove an earlier run's failure marker.
             drop(fs::remove_file(&failed));
-            let result = train(at, &say).and_then(|one| self.keep(name, key, &one).map(|()| one));
+            let result =
+                train(at, &report).and_then(|one| self.store(name, key, &one).map(|()| one));
             if result.is_err() {
                 // If the marker cannot be written either, other tasks treat the cell as pending.
                 drop(replace_file(&failed, key.as_bytes()));
@@ -125,11 +126,11 @@ impl ResultCache {
 
     /// Whether a cell without a result was trained, by any process, and failed.
     pub fn has_failed(&self, name: &str, key: &str) -> bool {
-        fs::read(self.failed(name)).is_ok_and(|found| found == key.as_bytes())
+        fs::read(self.failure_marker_path(name)).is_ok_and(|found| found == key.as_bytes())
     }
 
     /// Removes the leftovers of killed runs for the named cells. Call this only once all of them are finished.
-    pub fn tidy(&self, names: &[&str]) {
+    pub fn remove_leftovers(&self, names: &[&str]) {
         let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
         for path in entries.map(|entry| entry.path()) {
             let [stem, kind] =
@@ -142,7 +143,7 @@ impl ResultCache {
             // Ignore errors: another task may have removed it first.
             match kind {
                 Some("run") if is_own() => drop(fs::remove_dir_all(&path)),
-                Some(ROUNDS) if names.contains(&stem) => drop(fs::remove_dir_all(&path)),
+                Some(ROUNDS_EXTENSION) if names.contains(&stem) => drop(fs::remove_dir_all(&path)),
                 Some("part") if stem.starts_with(".tmp") => drop(fs::remove_file(&path)),
                 _ => {}
             }
@@ -159,7 +160,7 @@ impl ResultCache {
             let names = [name, seeded.map_or(name, |(kind, _)| kind)];
             let is_own =
                 |text: &Vec<u8>| field(text, "name").is_none_or(|own| names.contains(&&*own));
-            let text = read(self.earlier(key)).filter(is_own)?;
+            let text = read(self.archive_path(key)).filter(is_own)?;
             self.put(name, key, &text).ok()?;
             Some(text)
         })?;
@@ -167,13 +168,13 @@ impl ResultCache {
     }
 
     /// Stores a result, which must have its key in a field named `key`.
-    pub fn keep(
+    pub fn store(
         &self,
         name: &str,
         key: &str,
         result: &impl Serialize,
     ) -> Result<(), SimulationError> {
-        self.put(name, key, &json(result)?)
+        self.put(name, key, &to_json_bytes(result)?)
     }
 
     /// Writes a result. Another sweep's result of the same name is first archived under its key.
@@ -182,8 +183,8 @@ impl ResultCache {
         if let Ok(other) = fs::read(&path)
             && key_of(&other) != key
         {
-            make_folder(&self.0.join(EARLIER))?;
-            replace_file(&self.earlier(&key_of(&other)), &other)?;
+            make_folder(&self.0.join(ARCHIVE_FOLDER))?;
+            replace_file(&self.archive_path(&key_of(&other)), &other)?;
         }
         replace_file(&path, text)
     }
@@ -196,20 +197,27 @@ impl ResultCache {
         setup: &Setup<'_>,
         observe: &mut dyn FnMut(&RoundEntry),
         visit: impl FnMut(&Plan, &ModelState) -> Result<(), SimulationError>,
-    ) -> Result<Trained, SimulationError> {
-        let mut kept = KeptRounds::open(&self.0.join(format!("{name}.{ROUNDS}")), setup)?;
-        let outcome = rounds::run_watched(setup, &mut kept, observe, &mut |_| {}, &mut |_, _| {})?;
+    ) -> Result<TrainedFederation, SimulationError> {
+        let mut saved =
+            SavedRounds::open(&self.0.join(format!("{name}.{ROUNDS_EXTENSION}")), setup)?;
+        let outcome =
+            rounds::run_resumable(setup, &mut saved, observe, &mut |_| {}, &mut |_, _| {})?;
         // Use a unique name, because a task that was presumed lost may still be training the same cell.
         let folder = tempfile::Builder::new().prefix(name).suffix(".run").tempdir_in(&self.0);
         let folder = folder.map_err(SimulationError::io(&self.0))?;
         let evidence = outcome.evidence.write(folder.path())?;
         let replay = replay(&evidence, visit)?;
-        let own = personal::models(&evidence, &replay)?;
+        let own = personal::load_models(&evidence, &replay)?;
         folder.close().map_err(SimulationError::io(&self.0))?;
-        kept.end();
+        saved.end();
         let epsilon = replay.job.plan().epsilon().map_err(SimulationError::federation)?;
         let epsilon = epsilon.map(|e| e.epsilon);
-        Ok(Trained { replay, own, epsilon, round_millis: outcome.round_millis })
+        Ok(TrainedFederation {
+            replay,
+            personalised: own,
+            epsilon,
+            round_millis: outcome.round_millis,
+        })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -217,12 +225,12 @@ impl ResultCache {
     }
 
     /// Returns the path of a cell's failure marker, which holds its key.
-    fn failed(&self, name: &str) -> PathBuf {
+    fn failure_marker_path(&self, name: &str) -> PathBuf {
         self.0.join(format!("{name}.failed"))
     }
 
-    fn earlier(&self, key: &str) -> PathBuf {
-        self.0.join(EARLIER).join(format!("{key}.json"))
+    fn archive_path(&self, key: &str) -> PathBuf {
+        self.0.join(ARCHIVE_FOLDER).join(format!("{key}.json"))
     }
 }
 
@@ -238,14 +246,14 @@ fn field(text: &[u8], name: &str) -> Option<String> {
 }
 
 /// Estimates the remaining time from the mean duration of the finished cells.
-fn left_of(done: usize, count: usize, started: Instant) -> Option<Duration> {
+fn estimate_remaining(done: usize, count: usize, started: Instant) -> Option<Duration> {
     let each = started.elapsed().checked_div(u32::try_from(done).ok()?)?;
     each.checked_mul(u32::try_from(count - done).ok()?)
 }
 
 /// Formats the progress and remaining time as a suffix for status messages.
-fn ahead(done: usize, count: usize, started: Instant) -> String {
-    let left = match left_of(done, count, started).map(|left| left.as_secs_f64()) {
+fn progress_suffix(done: usize, count: usize, started: Instant) -> String {
+    let left = match estimate_remaining(done, count, started).map(|left| left.as_secs_f64()) {
         _ if count < 2 => return String::new(),
         None => return format!(" ({count} cells to train)"),
         Some(left @ ..90.0) => format!("{left:.0} s"),
@@ -267,7 +275,7 @@ mod tests {
         let cache = ResultCache::new(dir.path()).unwrap();
         let result = |key: &str| json!({ "key": key, "rounds": 3 });
         for key in ["aa", "bb"] {
-            cache.keep("toy-0", key, &result(key)).unwrap();
+            cache.store("toy-0", key, &result(key)).unwrap();
         }
         for key in ["aa", "bb", "aa"] {
             assert_eq!(cache.find("toy-0", key), Some(result(key)));
@@ -276,8 +284,8 @@ mod tests {
         }
         assert_eq!(cache.find::<Value>("toy-0", "cc"), None);
         fs::write(dir.path().join("cells/toy-1.json"), "my notes").unwrap();
-        cache.keep("toy-1", "aa", &result("aa")).unwrap();
-        let notes = cache.earlier(&sha256(b"my notes"));
+        cache.store("toy-1", "aa", &result("aa")).unwrap();
+        let notes = cache.archive_path(&sha256(b"my notes"));
         assert_eq!(fs::read_to_string(notes).unwrap(), "my notes");
     }
 
@@ -286,12 +294,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cache = ResultCache::new(dir.path()).unwrap();
         for (key, name) in [("aa", "pooled"), ("aa", "alone"), ("bb", "pooled"), ("bb", "alone")] {
-            cache.keep(name, key, &json!({ "key": key, "name": name })).unwrap();
+            cache.store(name, key, &json!({ "key": key, "name": name })).unwrap();
         }
         assert_eq!(cache.find::<Value>("pooled", "aa"), None);
         assert!(cache.find::<Value>("alone", "aa").is_some());
         for key in ["cc", "dd"] {
-            cache.keep("federated-0", key, &json!({ "key": key, "name": "federated" })).unwrap();
+            cache.store("federated-0", key, &json!({ "key": key, "name": "federated" })).unwrap();
         }
         assert!(cache.find::<Value>("federated-0", "cc").is_some());
     }
@@ -302,7 +310,7 @@ mod tests {
         let cache = ResultCache::new(dir.path()).unwrap();
         let folders = ["toy-0aB3dE6.run", "toy-10aB3dE6.run", "plate.run"];
         folders.iter().for_each(|name| fs::create_dir(cache.0.join(name)).unwrap());
-        cache.tidy(&["toy-0", "toy-1"]);
+        cache.remove_leftovers(&["toy-0", "toy-1"]);
         assert_eq!(folders.map(|name| cache.0.join(name).exists()), [false, true, true]);
     }
 }

@@ -123,7 +123,7 @@ fn is_switched_on(user: &Package, used: &str, active: &BTreeSet<String>) -> bool
 }
 
 /// Returns a package's transitive dependencies, each with the package through which it was reached.
-pub fn reach(edges: &Edges, from: &str) -> BTreeMap<String, String> {
+pub fn transitive_dependencies(edges: &Edges, from: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     let mut open = VecDeque::from([from.to_owned()]);
     while let Some(user) = open.pop_front() {
@@ -138,7 +138,7 @@ pub fn reach(edges: &Edges, from: &str) -> BTreeMap<String, String> {
 }
 
 /// Formats the dependency path to `to` for an error message.
-pub fn way(reached: &BTreeMap<String, String>, to: &str) -> String {
+pub fn format_path(reached: &BTreeMap<String, String>, to: &str) -> String {
     let mut steps = vec![to];
     while let Some(user) = reached.get(*steps.last().unwrap()) {
         steps.push(user);
@@ -153,7 +153,7 @@ fn reaching_is_transitive_and_says_how() {
     let edges: Edges = [("a", set(&["b"])), ("b", set(&["c", "a"])), ("d", set(&["a"]))]
         .map(|(user, uses)| (user.to_owned(), uses))
         .into();
-    let reached = reach(&edges, "a");
+    let reached = transitive_dependencies(&edges, "a");
     assert_eq!(reached.keys().collect::<Vec<_>>(), ["b", "c"]);
-    assert_eq!(way(&reached, "c"), "a -> b -> c");
+    assert_eq!(format_path(&reached, "c"), "a -> b -> c");
 }

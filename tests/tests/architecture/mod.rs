@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-mod circles;
+mod cycles;
 mod graph;
 mod layout;
 mod rules;

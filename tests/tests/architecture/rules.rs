@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::graph::{Edges, declared, metadata, reach, resolved, top_folders, way};
+use super::graph::{
+    Edges, declared, format_path, metadata, resolved, top_folders, transitive_dependencies,
+};
 
 /// A crate may use these crates of the workspace and no other.
 const ONLY: &[(&str, &[&str], &str)] = &[
@@ -406,13 +408,16 @@ fn broken(declared: &Edges, resolved: &Edges) -> Vec<String> {
         }
     }
     for (user, forbidden, why) in NEVER {
-        let reached = reach(declared, user);
+        let reached = transitive_dependencies(declared, user);
         for used in forbidden.iter().filter(|f| reached.contains_key(**f)) {
-            found.push(format!("{user} must not use {used} ({}): {why}", way(&reached, used)));
+            found.push(format!(
+                "{user} must not use {used} ({}): {why}",
+                format_path(&reached, used)
+            ));
         }
     }
     for user in declared.keys().filter(|u| !BOTH.iter().chain(SIMULATOR).any(|both| both == u)) {
-        let reached = reach(declared, user);
+        let reached = transitive_dependencies(declared, user);
         let touches = |side: &[&str]| side.iter().any(|s| s == user || reached.contains_key(*s));
         if touches(AGGREGATOR) && touches(AGENCY) {
             found.push(format!("{user} uses both sides: only simulations and tests may"));
@@ -426,19 +431,19 @@ fn broken(declared: &Edges, resolved: &Edges) -> Vec<String> {
     }
     for (users, forbidden, why) in FREE_OF {
         for user in *users {
-            let reached = reach(resolved, user);
+            let reached = transitive_dependencies(resolved, user);
             for used in forbidden.iter().filter(|f| reached.contains_key(**f)) {
                 found.push(format!(
                     "{user} must do without {used} ({}): {why}",
-                    way(&reached, used)
+                    format_path(&reached, used)
                 ));
             }
         }
     }
     for user in declared.keys() {
-        let reached = reach(resolved, user);
+        let reached = transitive_dependencies(resolved, user);
         for (used, why) in NOWHERE.iter().filter(|(n, _)| reached.contains_key(*n)) {
-            found.push(format!("{used} is banned ({}): {why}", way(&reached, used)));
+            found.push(format!("{used} is banned ({}): {why}", format_path(&reached, used)));
         }
     }
     found
@@ -449,7 +454,7 @@ fn broken_between_folders(declared: &Edges, folders: &BTreeMap<String, String>) 
     let is_shipped = |folder: &str| !["tests", "benchmarks"].contains(&folder);
     let mut found = Vec::new();
     for (user, from) in folders {
-        let reached = reach(declared, user);
+        let reached = transitive_dependencies(declared, user);
         for (used, to) in folders.iter().filter(|(used, _)| reached.contains_key(used.as_str())) {
             let why = if from == "common" && to == "proto" && user != "tributary-daemon" {
                 "of common/, only daemon may use proto/"
@@ -458,7 +463,10 @@ fn broken_between_folders(declared: &Edges, folders: &BTreeMap<String, String>) 
             } else {
                 continue;
             };
-            found.push(format!("{user} must not use {used} ({}): {why}", way(&reached, used)));
+            found.push(format!(
+                "{user} must not use {used} ({}): {why}",
+                format_path(&reached, used)
+            ));
         }
     }
     found

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tributary_control_plane::config::Config as AggregatorConfig;
 use tributary_engine::policy::Policy;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{Asked, DatasetCard, Facts, Study};
+use tributary_job::catalogue::{DatasetCard, RegistrationFacts, Study, StudyRequester};
 use tributary_node::config::Config as NodeConfig;
 use tributary_node::datasets::records::{Kind, Records, postgres};
 use tributary_scenario_loader::scenario::Scenario;
@@ -38,7 +38,7 @@ fn sample_configurations_are_valid() {
             "policy.toml" => Policy::parse(&text).map(drop).map_err(|error| error.to_string()),
             "postgres.toml" => postgres::Config::load(&path).map(drop),
             "card.toml" => {
-                let facts = Facts {
+                let facts = RegistrationFacts {
                     agency: "nih".into(),
                     dataset: "flights".into(),
                     records: 1,
@@ -50,11 +50,11 @@ fn sample_configurations_are_valid() {
             }
             "delays.toml" => JobSpec::from_toml(&text).map(drop).map_err(|e| e.to_string()),
             "study.toml" => {
-                let asked = Asked { by: "researcher/ada".into(), on: "2026-01-01".into() };
+                let asked = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
                 Study::from_toml(&text, asked).map(drop).map_err(|e| e.to_string())
             }
             "project.toml" => {
-                let asked = Asked { by: "operator/joe".into(), on: "2026-01-01".into() };
+                let asked = StudyRequester { by: "operator/joe".into(), on: "2026-01-01".into() };
                 tributary_control_plane::project_file::Project::from_toml(&text, &asked).map(drop)
             }
             mapping if mapping.starts_with("mapping-") => {

@@ -11,9 +11,9 @@ use std::{env, fs};
 
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
-use tributary_tests::{Federation, SOON, eventually, python, root, tool};
+use tributary_tests::{Federation, SHORT_TIMEOUT, eventually, python, root, tool};
 
-use crate::identity::help::{elsewhere, person};
+use crate::identity::help::{call_with_identity, person};
 
 /// Time limit for one script, on a machine that is busy with other tests.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -100,11 +100,12 @@ impl Clinics {
             node.call(&["dataset", "card", "visits", "--set", card.to_str().unwrap()]).ok();
         }
         let south = federation.node("south");
-        let steward = needs_approval.then(|| (south.dir().to_owned(), south.ask_for_approval()));
+        let steward = needs_approval.then(|| (south.dir().to_owned(), south.require_approval()));
         federation.serve_nodes();
         let identity = person(&federation.aggregator, federation.root(), "researcher", "ada");
-        eventually("all cards are in the catalogue", SOON, || {
-            let found = elsewhere(&identity, &["catalogue", "search", "--json", "visits"]).ok();
+        eventually("all cards are in the catalogue", SHORT_TIMEOUT, || {
+            let found =
+                call_with_identity(&identity, &["catalogue", "search", "--json", "visits"]).ok();
             let cards = found.matches("\"contact\"").count();
             if cards == AGENCIES.len() { Ok(()) } else { Err(found) }
         });
@@ -133,7 +134,7 @@ fn folder() -> PathBuf {
 }
 
 fn interpreter((modules, requirements): (&str, &str)) -> Option<PathBuf> {
-    python::with(modules, requirements, Path::new(env!("CARGO_TARGET_TMPDIR")))
+    python::interpreter_with(modules, requirements, Path::new(env!("CARGO_TARGET_TMPDIR")))
 }
 
 /// A script of this folder, with the package from its sources and the program of this test run.

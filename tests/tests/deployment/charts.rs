@@ -19,7 +19,7 @@ use tributary_tests::{python, root, tool};
 fn the_charts_are_valid_and_their_pods_enrol_restart_and_restore() {
     let Some(helm) = tool::find("helm") else { return };
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = python::with("kubernetes_validate", "kubernetes.txt", temporary);
+    let python = python::interpreter_with("kubernetes_validate", "kubernetes.txt", temporary);
     let Some(python) = python else { return };
     let mut check = Command::new(python);
     check.arg(python::folder().join("charts.py")).arg(helm);

@@ -16,7 +16,7 @@ fn the_schema_of_kubernetes_accepts_a_sweep() {
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = python::with("kubernetes_validate", "kubernetes.txt", temporary);
+    let python = python::interpreter_with("kubernetes_validate", "kubernetes.txt", temporary);
     let Some(python) = python else { return };
     let folder = tempfile::tempdir().unwrap();
     let manifest = folder.path().join("job.yaml");

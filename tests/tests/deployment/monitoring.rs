@@ -12,7 +12,7 @@ use tributary_tests::{python, tool};
 fn check(arguments: &[&OsStr]) {
     // The standard library is enough.
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("json", "metrics.txt", temporary) else { return };
+    let Some(python) = python::interpreter_with("json", "metrics.txt", temporary) else { return };
     call(Command::new(python).arg(python::folder().join("monitoring.py")).args(arguments)).ok();
 }
 

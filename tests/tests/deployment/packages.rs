@@ -16,7 +16,7 @@ use tributary_launcher::{Federation, Job, State};
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{Outcome, call_within};
 use tributary_tests::table::table;
-use tributary_tests::{JOB, eventually, python};
+use tributary_tests::{JOB_TIMEOUT, eventually, python};
 
 /// Timeout for packaging and for a short job, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -100,7 +100,7 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     assert!(said.contains("report.html") && out.join("report.html").is_file(), "{said}");
 
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(pandas) = python::with("pandas", "results.txt", temporary) else {
+    let Some(pandas) = python::interpreter_with("pandas", "results.txt", temporary) else {
         return;
     };
     let script = tributary_tests::root().join("python/tests/test_results.py");
@@ -153,12 +153,12 @@ fn debian_packages_run_a_federation_and_keep_its_state_when_they_go() {
 fn a_federation_runs(programs: &Path, below: &Path) {
     let agencies = ["north", "east", "south"];
     let logs = below.join("logs");
-    let mut federation = Federation::begin(programs, below, &logs, "auto", &[]).unwrap();
+    let mut federation = Federation::launch(programs, below, &logs, "auto", &[]).unwrap();
     federation
         .enrol_all(&agencies, |node| {
             let file = node.dir().join("toy.csv");
             fs::write(&file, table(1, 300))?;
-            node.allow(&["toy"], agencies.len())?;
+            node.write_permissive_policy(&["toy"], agencies.len())?;
             node.add_dataset("toy", &file, &[])
         })
         .unwrap();
@@ -167,7 +167,7 @@ fn a_federation_runs(programs: &Path, below: &Path) {
     let (file, evidence) = (below.join("job.toml"), below.join("evidence"));
     fs::write(&file, Job::new(agencies, 2).to_toml()).unwrap();
     let job = federation.aggregator.submit(&file).unwrap();
-    eventually("the job is done", JOB, || {
+    eventually("the job is done", JOB_TIMEOUT, || {
         let status = federation.status(&job).unwrap();
         if status.state == State::Done { Ok(()) } else { Err(format!("{status:?}")) }
     });

@@ -12,7 +12,7 @@ use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
-use tributary_tests::{JOB, Process, SOON, eventually, root};
+use tributary_tests::{JOB_TIMEOUT, Process, SHORT_TIMEOUT, eventually, root};
 
 /// Everything listens on loopback. `auth/none` trusts all local users while the test runs.
 const CONFIGURATION: &str = "\
@@ -63,7 +63,7 @@ impl Slurm {
         let daemons =
             [daemon("slurmctld", &["-D", "-c"]), daemon("slurmd", &["-D", "-N", "localhost"])];
         let slurm = Self { folder: folder.to_owned(), _daemons: daemons };
-        eventually("a node that waits for work", SOON, || {
+        eventually("a node that waits for work", SHORT_TIMEOUT, || {
             let state = call(&mut slurm.command("sinfo", &["-h", "-o", "%T"])).stdout;
             if state.trim() == "idle" { Ok(()) } else { Err(state) }
         });
@@ -137,19 +137,19 @@ fn slurm_runs_a_sweep_and_what_is_killed_runs_again() {
         said.split_whitespace().skip_while(|word| *word != "job").nth(1).unwrap().to_owned();
     assert!(said.contains("in 2 tasks"), "{said}");
 
-    let killed = eventually("start the second task", SOON, || {
+    let killed = eventually("start the second task", SHORT_TIMEOUT, || {
         process("--task 1/2").ok_or_else(|| slurm.queue())
     });
     call(Command::new("kill").args(["-KILL", &killed])).ok();
     // Slurm lets two minutes pass before it starts a job again.
     let task = format!("{array}_1");
-    eventually("queue the killed task again", SOON, || {
+    eventually("queue the killed task again", SHORT_TIMEOUT, || {
         let queue = slurm.queue();
         if queue.contains(&format!("{task} PENDING")) { Ok(()) } else { Err(queue) }
     });
     let now = ["update", &format!("jobid={task}"), "starttime=now"];
     call(&mut slurm.command("scontrol", &now)).ok();
-    eventually("finish the sweep", JOB, || {
+    eventually("finish the sweep", JOB_TIMEOUT, || {
         let queue = slurm.queue();
         if queue.is_empty() { Ok(()) } else { Err(queue) }
     });
@@ -161,5 +161,5 @@ fn slurm_runs_a_sweep_and_what_is_killed_runs_again() {
     // The last job trained nothing, because all cells were already complete.
     let mut again = Command::new(binaries::path(Program::Simulate));
     again.args(["sweep", "--trainer", "reference", "--out"]).arg(&out).arg(&file);
-    assert!(call_within(&mut again, JOB).ok().contains(read("results.md").trim_end()));
+    assert!(call_within(&mut again, JOB_TIMEOUT).ok().contains(read("results.md").trim_end()));
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
 
-use super::documents::hold;
+use super::documents::assert_page_is_current;
 
 const FOLDER: &str = "docs/reference/settings";
 
@@ -69,12 +69,12 @@ fn the_pages_of_settings_are_what_the_programs_say() {
         let mut tributary = Command::new(binaries::path(Program::Tributary));
         let said = call(tributary.args([daemon, "reference", file])).ok();
         let said = said.trim().replace("\n### ", "\n## ");
-        hold(
+        assert_page_is_current(
             &format!("{FOLDER}/{file}.md"),
             &format!("# {title}\n\n{what}\n\n{said}\n"),
             "configuration",
         );
         list += &format!("| [{title}]({file}.md) | {what} |\n");
     }
-    hold(&format!("{FOLDER}/README.md"), &list, "configuration");
+    assert_page_is_current(&format!("{FOLDER}/README.md"), &list, "configuration");
 }

@@ -32,7 +32,7 @@ pub fn pages() -> BTreeMap<String, String> {
 
 /// Asserts that a generated page equals `text`, after rewriting it if `TRIBUTARY_UPDATE_DOCS` is set. `test` names the
 /// test that generates it.
-pub fn hold(page: &str, text: &str, test: &str) {
+pub fn assert_page_is_current(page: &str, text: &str, test: &str) {
     let path = tributary_tests::root().join(page);
     if std::env::var_os("TRIBUTARY_UPDATE_DOCS").is_some() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -20,7 +20,7 @@ const PORTS: [&str; 2] = [":7443", ":8443"];
 const CHAPTER: &str = "CHAPTER ";
 
 /// The expected output of each chapter.
-const SAID: [(&str, &[&str]); 6] = [
+const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
     ("Set up", &["enrolled as nih"]),
     (
         "1. A model",
@@ -74,7 +74,7 @@ const SAID: [(&str, &[&str]); 6] = [
 fn the_tutorial_leads_from_nothing_through_all_its_chapters() {
     let dir = tempfile::tempdir().unwrap();
     let said = follow(&page("tutorial.md"), dir.path());
-    for (title, expected) in SAID {
+    for (title, expected) in EXPECTED_OUTPUT {
         let said = chapter(&said, title);
         for expected in expected {
             assert!(said.contains(expected), "{title}: {expected}: {said}");
@@ -152,7 +152,7 @@ PYTHON
 fn five_agencies_with_five_file_formats_train_and_answer() {
     let (modules, requirements) = crate::oracles::notebook::FILES;
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with(modules, requirements, temporary) else { return };
+    let Some(python) = python::interpreter_with(modules, requirements, temporary) else { return };
     let folder = python.parent().filter(|folder| folder.is_dir());
     let path = folder.map(|folder| format!("```sh\nPATH='{}':$PATH\n```\n", folder.display()));
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));

@@ -55,7 +55,7 @@ fn the_python_example_of_the_readme_prints_what_it_shows() {
     }
     // numpy is the package's only dependency.
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("numpy", "results.txt", temporary) else { return };
+    let Some(python) = python::interpreter_with("numpy", "results.txt", temporary) else { return };
     let text = fs::read_to_string(root.join("README.md")).unwrap();
     let block =
         |language: &str| text.split_once(&format!("```{language}\n"))?.1.split("```").next();
@@ -63,7 +63,7 @@ fn the_python_example_of_the_readme_prints_what_it_shows() {
     command.args(["-c", block("python").unwrap()]).current_dir(&root);
     command.env("PYTHONPATH", root.join("python/src"));
     command.env("TRIBUTARY_SIMULATE", binaries::path(Program::Simulate));
-    let outcome = call_within(&mut command, tributary_tests::JOB);
+    let outcome = call_within(&mut command, tributary_tests::JOB_TIMEOUT);
     assert_eq!(Some(outcome.stdout.as_str()), block("text"), "{}", outcome.stderr);
 }
 

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{Outcome, call};
-use tributary_tests::{Federation, Node, SOON, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 /// Shell functions that replace the guide's commands for the node's user account and file ownership.
 const PRELUDE: &str = "set -eu\ntributary() { \"$TRIBUTARY\" \"$@\"; }\nchown() { :; }\n\
@@ -64,7 +64,7 @@ impl Machine<'_> {
     fn serve(&mut self) {
         self.node.serve();
         self.node.wait_for_session();
-        eventually("the node is connected", SOON, || {
+        eventually("the node is connected", SHORT_TIMEOUT, || {
             let health = self.node.call(&["health"]);
             if health.code == Some(0) { Ok(()) } else { Err(health.stderr) }
         });

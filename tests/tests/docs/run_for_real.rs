@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tributary_tests::call::{call, call_within};
-use tributary_tests::{JOB, Process, SOON, eventually};
+use tributary_tests::{JOB_TIMEOUT, Process, SHORT_TIMEOUT, eventually};
 
 use crate::identity::setup::{free_port, shell};
 
@@ -62,7 +62,7 @@ impl Terminal {
 
     /// Waits for words, and returns what was shown before them.
     fn expect(&mut self, words: &str) -> String {
-        let shown = eventually(words, SOON, || {
+        let shown = eventually(words, SHORT_TIMEOUT, || {
             let log = String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned();
             log[self.seen..].split_once(words).map(|(before, _)| before.to_owned()).ok_or(log)
         });
@@ -79,7 +79,7 @@ impl Drop for Terminal {
     fn drop(&mut self) {
         // Ctrl-C.
         let _ = self.child.stdin.as_mut().map(|input| input.write_all(b"\x03"));
-        let deadline = Instant::now() + SOON;
+        let deadline = Instant::now() + SHORT_TIMEOUT;
         while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -126,7 +126,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
     let mut serve = shell(&counted(serve.strip_suffix('&').unwrap()), &central);
     let mut aggregator = Process::spawn("aggregator", &mut serve, &central.join("log"));
     call(&mut shell(&counted(invite), &central)).ok();
-    aggregator.wait_for_log("aggregator serves", SOON);
+    aggregator.wait_for_log("aggregator serves", SHORT_TIMEOUT);
 
     let mut terminals = AGENCIES.map(|agency| {
         let folder = hand_over(agency);
@@ -154,7 +154,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
     }
     // `doctor` changes nothing. Polling it replaces the time that human operators would take.
     let is_ready = |party: &str, data_dir: &str, folder: &Path| {
-        eventually("nothing prevents work", SOON, || {
+        eventually("nothing prevents work", SHORT_TIMEOUT, || {
             let doctor = call(&mut shell(
                 &format!("tributary {party} doctor --data-dir {data_dir}"),
                 folder,
@@ -167,7 +167,7 @@ fn five_agencies_give_a_first_answer_after_eleven_commands() {
 
     let researcher = hand_over("ada");
     call(&mut shell(&counted(connect), &researcher)).ok();
-    let answer = call_within(&mut shell(&counted(query), &researcher), JOB).ok();
+    let answer = call_within(&mut shell(&counted(query), &researcher), JOB_TIMEOUT).ok();
     assert!(answer.contains("5 agencies. Cost to each agency"), "{answer}");
     let heart = answer.lines().find_map(|line| line.trim_start().strip_prefix("heart")).unwrap();
     let count: f64 = heart.split_whitespace().next().unwrap().replace(',', "").parse().unwrap();

@@ -10,7 +10,7 @@ use tributary_ledger::Chain;
 use tributary_tests::call::call;
 use tributary_tests::{python, root};
 
-use crate::docs::documents::hold;
+use crate::docs::documents::assert_page_is_current;
 
 const DEFINITION: &str = "deploy/compliance/component-definition.json";
 
@@ -70,9 +70,13 @@ fn every_control_has_tests_that_exist() {
         let (label, of) = (label.to_uppercase(), of.join(", "));
         page += &format!("| {label} {title} | {of} | {does} | {left} | {links} |\n");
     }
-    hold("docs/trust/controls.md", &format!("{page}\n{}", table.tail), "evidence");
+    assert_page_is_current(
+        "docs/trust/controls.md",
+        &format!("{page}\n{}", table.tail),
+        "evidence",
+    );
     let definition = serde_json::to_string_pretty(&definition(&table)).unwrap();
-    hold(DEFINITION, &format!("{definition}\n"), "evidence");
+    assert_page_is_current(DEFINITION, &format!("{definition}\n"), "evidence");
 }
 
 #[test]
@@ -82,7 +86,7 @@ fn trestle_reads_the_component_definition() {
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("trestle", "oscal.txt", temporary) else { return };
+    let Some(python) = python::interpreter_with("trestle", "oscal.txt", temporary) else { return };
     let script = python::folder().join("schemas/check_oscal.py");
     call(Command::new(python).arg(script).arg(root().join(DEFINITION))).ok();
 }

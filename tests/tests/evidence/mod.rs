@@ -12,7 +12,7 @@ use std::fs;
 use serde::Deserialize;
 
 use super::architecture::files;
-use crate::docs::documents::hold;
+use crate::docs::documents::assert_page_is_current;
 
 const HEAD: &str = "\
 # Evidence
@@ -81,7 +81,7 @@ fn every_promise_has_tests_that_exist() {
         }
     }
     assert!(missing.is_empty(), "tests that promises rest on do not exist: {missing:?}");
-    hold("docs/trust/evidence.md", &page, "evidence");
+    assert_page_is_current("docs/trust/evidence.md", &page, "evidence");
 }
 
 /// Returns every test of the project with its crate's folder. For duplicate names, the first is kept.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use tributary_tests::{Aggregator, Federation, Node, Outcome, SOON};
+use tributary_tests::{Aggregator, Federation, Node, Outcome, SHORT_TIMEOUT};
 use tributary_transport::{ClientOptions, NodeCredentials, TransportError, connect};
 
 /// Creates a federation whose nodes check for certificate renewal every second. The nodes are not started.
@@ -18,13 +18,13 @@ pub fn configured(
 ) -> Federation {
     let federation = Federation::configured(agencies, configure);
     for node in &federation.nodes {
-        look_often(node);
+        check_renewal_often(node);
     }
     federation
 }
 
 /// Configures a node to check for certificate renewal every second.
-pub fn look_often(node: &Node) {
+pub fn check_renewal_often(node: &Node) {
     node.edit("node.toml", |t| {
         t.replace("renewal_check_seconds = 3600", "renewal_check_seconds = 1")
     });
@@ -48,7 +48,7 @@ pub fn serial(node: &Node) -> String {
 
 /// Waits until a condition holds.
 pub fn wait_for(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + SHORT_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         std::thread::sleep(Duration::from_millis(100));
@@ -68,11 +68,11 @@ pub fn try_person(aggregator: &Aggregator, folder: &Path, token: &str) -> Outcom
     let file = folder.with_extension("token");
     std::fs::write(&file, token).unwrap();
     let (file, url) = (file.to_str().unwrap(), aggregator.url());
-    elsewhere(folder, &["connect", "--aggregator", &url, "--token-file", file])
+    call_with_identity(folder, &["connect", "--aggregator", &url, "--token-file", file])
 }
 
 /// Runs an aggregator command as a remote user, with `--identity`.
-pub fn elsewhere(identity: &Path, args: &[&str]) -> Outcome {
+pub fn call_with_identity(identity: &Path, args: &[&str]) -> Outcome {
     let program = tributary_tests::binaries::path(tributary_tests::binaries::Program::Aggregator);
     let mut command = std::process::Command::new(program);
     command.args(args).arg("--identity").arg(identity);

@@ -7,11 +7,11 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, IsCa, Issuer,
     KeyIdMethod, KeyPair, KeyUsagePurpose, SanType, SerialNumber, date_time_ymd,
 };
-use tributary_tests::{Aggregator, Node, Outcome, SOON};
+use tributary_tests::{Aggregator, Node, Outcome, SHORT_TIMEOUT};
 use tributary_transport::{NodeCredentials, TransportError};
 use zeroize::Zeroizing;
 
-use crate::identity::help::{configured, look_often, try_connect, wait_for};
+use crate::identity::help::{check_renewal_often, configured, try_connect, wait_for};
 
 const NAME: &str = "spiffe://nih.example/tributary-node";
 
@@ -113,7 +113,7 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
     enrol(&node, &token, &good).ok();
     assert!(!node.dir().join("key.pem").exists(), "no second key");
     node.edit("node.toml", |t| t.replace("max_backoff_seconds = 30", "max_backoff_seconds = 1"));
-    look_often(&node);
+    check_renewal_often(&node);
     node.write_policy(&["toy"], 3);
     node.add_dataset("toy", &tributary_tests::table::table(9, 300), &[]);
     node.call(&["check-config"]).ok();
@@ -127,8 +127,8 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
     let before = nih.issue(NAME, &pki.join("good"));
     assert_eq!(before, good, "under the same path");
     let process = federation.node("north").process();
-    process.wait_for_log("the data directory has a new certificate", SOON);
-    process.wait_for_log("reconnecting with the fresh certificate", SOON);
+    process.wait_for_log("the data directory has a new certificate", SHORT_TIMEOUT);
+    process.wait_for_log("reconnecting with the fresh certificate", SHORT_TIMEOUT);
     federation.aggregator.wait_until_done(&job);
 
     // Revoked by its serial number, as the aggregator has seen it.
@@ -143,24 +143,24 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
         try_connect(&federation.aggregator, &revoked)
             == Some(TransportError::Revoked { endpoint: endpoint.clone() })
     });
-    federation.aggregator.process().wait_for_log("end=Revoked", SOON);
+    federation.aggregator.process().wait_for_log("end=Revoked", SHORT_TIMEOUT);
     // A new certificate from the same authority is accepted, because only the old one was revoked.
-    let heard = federation.node("north").process().heard();
+    let heard = federation.node("north").process().log_len();
     nih.issue(NAME, &pki.join("good"));
     let next = credentials(&federation.nodes[2], &good);
     assert_eq!(try_connect(&federation.aggregator, &next), None);
 
     // Revoked as an agency, it comes back with a token and a certificate of a fresh key.
     let process = federation.node("north").process();
-    process.wait_for_more_log(heard, "session with the aggregator is open", SOON);
-    let heard = process.heard();
+    process.wait_for_more_log(heard, "session with the aggregator is open", SHORT_TIMEOUT);
+    let heard = process.log_len();
     federation.aggregator.call(&["node", "revoke", "north"]).ok();
-    federation.node("north").process().wait_for_more_log(heard, "is revoked", SOON);
+    federation.node("north").process().wait_for_more_log(heard, "is revoked", SHORT_TIMEOUT);
     assert_eq!(federation.node("north").terminate(), Some(0));
     nih.issue(NAME, &pki.join("good"));
     // The certificate alone opens no session.
     federation.node("north").serve();
-    federation.node("north").process().wait_for_log("north is revoked", SOON);
+    federation.node("north").process().wait_for_log("north is revoked", SHORT_TIMEOUT);
     assert_eq!(federation.node("north").terminate(), Some(0));
     let file = federation.root().join("again.token");
     fs::write(&file, federation.aggregator.token("north")).unwrap();
@@ -203,7 +203,7 @@ fn two_agencies_share_an_authority_and_a_broken_list_cuts_off_one() {
     let refused = Some(TransportError::OwnCertificateForeign { endpoint });
     wait_for("north is cut off", || try_connect(&federation.aggregator, &north) == refused);
     assert_eq!(try_connect(&federation.aggregator, &east), None);
-    federation.aggregator.process().wait_for_log("north cannot connect", SOON);
+    federation.aggregator.process().wait_for_log("north cannot connect", SHORT_TIMEOUT);
     let checked = federation.aggregator.call(&["check-config"]);
     assert!(checked.stderr.contains("north cannot connect"), "{}", checked.stderr);
     assert!(checked.stderr.contains("must be PEM"), "{}", checked.stderr);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use tributary_tests::lossy::LossyLine;
+use tributary_tests::lossy::LossyRelay;
 use tributary_transport::NodeCredentials;
 
 use crate::identity::help::{configured, federation, serial, try_connect, wait_for};
@@ -12,7 +12,8 @@ fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
     let agencies = ["north", "east", "south"];
     let mut federation = configured(&agencies, |_, text| Some(text.replace("\"30d\"", "\"20s\"")));
     // Add latency, so that the job runs long enough while using little processor time.
-    let (url, line) = (federation.aggregator.url(), LossyLine::to(federation.aggregator.address()));
+    let (url, line) =
+        (federation.aggregator.url(), LossyRelay::to(federation.aggregator.address()));
     line.delay(Duration::from_millis(40));
     federation.node("south").edit("node.toml", |text| text.replace(&url, &line.url()));
     federation.serve_nodes();
@@ -27,8 +28,10 @@ fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
     });
     // The nodes reconnect with their new certificates, and the job is unaffected.
     for node in &mut federation.nodes {
-        node.process()
-            .wait_for_log("reconnecting with the fresh certificate", tributary_tests::SOON);
+        node.process().wait_for_log(
+            "reconnecting with the fresh certificate",
+            tributary_tests::SHORT_TIMEOUT,
+        );
     }
     let list = federation.aggregator.call(&["certificate", "list", "--all"]).ok();
     for (node, old) in federation.nodes.iter().zip(&first) {
@@ -40,7 +43,7 @@ fn nodes_and_the_service_renew_by_themselves_while_jobs_run() {
     // (The last second of a certificate counts.)
     let end = old.not_after().unwrap() + Duration::from_secs(1);
     wait_for("the first certificates have ended", || SystemTime::now() > end);
-    federation.aggregator.cut_short(&job);
+    federation.aggregator.cancel_after_progress(&job);
     assert!(try_connect(&federation.aggregator, &old).is_some(), "an ended certificate");
     let fresh = NodeCredentials::load(federation.nodes[0].dir()).unwrap();
     assert_eq!(try_connect(&federation.aggregator, &fresh), None);

@@ -1,7 +1,7 @@
 //! Tests of revoking a stolen certificate, with all certificates derived from it, and a whole agency. Only a new token
 //! restores access, and old credentials stay invalid.
 
-use tributary_tests::{Federation, Node, SOON};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT};
 use tributary_transport::{ClientOptions, NodeCredentials, TransportError, connect, renew};
 
 use crate::identity::help::{federation, serial, try_connect};
@@ -27,7 +27,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     let said = revoke(&serial(&federation.nodes[0])).ok();
     assert!(said.contains(": 2"), "the thief's goes with it: {said}");
     let process = federation.nodes[0].process();
-    process.wait_for_log("this certificate of it, is revoked", SOON);
+    process.wait_for_log("this certificate of it, is revoked", SHORT_TIMEOUT);
     let endpoint = federation.aggregator.address().to_string();
     let refused = Some(TransportError::Revoked { endpoint });
     assert_eq!(try_connect(&federation.aggregator, &renewed), refused);
@@ -45,7 +45,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
         assert_eq!(try_connect(&federation.aggregator, old), refused);
     }
     // The other agency has not noticed anything, until it is revoked itself.
-    assert!(federation.nodes[1].process().ended().is_none());
+    assert!(federation.nodes[1].process().exit_status().is_none());
     revoke_the_east_and_let_it_back(&mut federation);
     // The certificates stay revoked after a restart of the service.
     assert_eq!(federation.aggregator.terminate(), Some(0));
@@ -62,7 +62,10 @@ fn revoke_the_east_and_let_it_back(federation: &mut Federation) {
     federation.aggregator.call(&["node", "revoke", "east"]).ok();
     // Its live session is closed, and it is told why when it comes back.
     let east = federation.node("east");
-    east.process().wait_for_log("is revoked; ask an operator of the aggregator for a new token", SOON);
+    east.process().wait_for_log(
+        "is revoked; ask an operator of the aggregator for a new token",
+        SHORT_TIMEOUT,
+    );
     assert_eq!(east.terminate(), Some(0));
     let list = federation.aggregator.call(&["node", "list"]).ok();
     let revoked = |line: &str| line.starts_with("east") && line.contains("revoked");

@@ -2,7 +2,7 @@
 
 use tributary_tests::{Evidence, Job, Node, contents};
 
-use crate::identity::help::{elsewhere, federation, person, try_person};
+use crate::identity::help::{call_with_identity, federation, person, try_person};
 
 #[test]
 fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
@@ -20,34 +20,34 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let file = root.join("job.toml");
     std::fs::write(&file, Job::new(agencies, 3).to_toml()).unwrap();
     let file = file.to_str().unwrap();
-    let id = elsewhere(&ada, &["job", "submit", file]).last_line();
-    let status = elsewhere(&ada, &["job", "status", &id]).ok();
+    let id = call_with_identity(&ada, &["job", "submit", file]).last_line();
+    let status = call_with_identity(&ada, &["job", "status", &id]).ok();
     assert!(status.contains("researcher/ada"), "{status}");
     assert_eq!(aggregator.status(&id)["submitter"], "researcher/ada");
     aggregator.wait_until_done(&id);
-    assert!(elsewhere(&carl, &["job", "list"]).ok().contains(&id));
+    assert!(call_with_identity(&carl, &["job", "list"]).ok().contains(&id));
     let model = root.join("model.safetensors");
     let model = model.to_str().unwrap();
-    elsewhere(&ada, &["model", "export", &id, "--out", model]).ok();
+    call_with_identity(&ada, &["model", "export", &id, "--out", model]).ok();
     let local = root.join("local.safetensors");
     aggregator.call(&["model", "export", &id, "--out", local.to_str().unwrap()]).ok();
     assert_eq!(std::fs::read(model).unwrap(), std::fs::read(&local).unwrap());
     // Any user with a role can look up the model's lineage, even from the model file alone.
-    let said = elsewhere(&carl, &["lineage", model]).ok();
+    let said = call_with_identity(&carl, &["lineage", model]).ok();
     for words in [id.as_str(), "researcher/ada on ", "north/", "is as it was given out"] {
         assert!(said.contains(words), "{words}: {said}");
     }
     let release = root.join("release");
     let release = ["model", "release", &id, "--out", release.to_str().unwrap()];
-    elsewhere(&ada, &release).ok();
-    elsewhere(&ada, &release).refused(&["name a new folder"]);
+    call_with_identity(&ada, &release).ok();
+    call_with_identity(&ada, &release).refused(&["name a new folder"]);
     let other = root.join("other");
     let release = ["model", "release", &id, "--out", other.to_str().unwrap()];
-    elsewhere(&carl, &release).refused(&["FetchRelease is for", "auditor/carl"]);
+    call_with_identity(&carl, &release).refused(&["FetchRelease is for", "auditor/carl"]);
 
     // The auditor downloads the evidence, byte for byte what the aggregator would export.
     let out = root.join("audited");
-    elsewhere(&carl, &["job", "export", &id, "--out", out.to_str().unwrap()]).ok();
+    call_with_identity(&carl, &["job", "export", &id, "--out", out.to_str().unwrap()]).ok();
     Evidence::read(&out);
     let relative = |folder: &std::path::Path| {
         let files = contents(folder).into_iter();
@@ -59,13 +59,14 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     let nowhere = root.join("nowhere");
     let nowhere = nowhere.to_str().unwrap();
     let evidence = ["job", "export", &id, "--out", nowhere];
-    elsewhere(&ada, &evidence).refused(&["trains a model", "an operator or an auditor"]);
+    call_with_identity(&ada, &evidence).refused(&["trains a model", "an operator or an auditor"]);
     let fetch = ["model", "export", &id, "--out", nowhere];
-    elsewhere(&carl, &fetch).refused(&["FetchModel is for", "auditor/carl"]);
-    elsewhere(&carl, &["job", "submit", file]).refused(&["SubmitJob is for", "researcher"]);
-    elsewhere(&ada, &["node", "revoke", "north"]).refused(&["Revoke is for an operator"]);
+    call_with_identity(&carl, &fetch).refused(&["FetchModel is for", "auditor/carl"]);
+    call_with_identity(&carl, &["job", "submit", file])
+        .refused(&["SubmitJob is for", "researcher"]);
+    call_with_identity(&ada, &["node", "revoke", "north"]).refused(&["Revoke is for an operator"]);
     let token = ["enrol", "token", "--agency", "west"];
-    elsewhere(&carl, &token).refused(&["IssueToken is for an operator"]);
+    call_with_identity(&carl, &token).refused(&["IssueToken is for an operator"]);
     // A node's certificate is not a person's.
     let as_node = root.join("as-node");
     std::fs::create_dir(&as_node).unwrap();
@@ -73,14 +74,18 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
         std::fs::copy(federation.nodes[0].dir().join(name), as_node.join(name)).unwrap();
     }
     std::fs::copy(ada.join("identity.toml"), as_node.join("identity.toml")).unwrap();
-    elsewhere(&as_node, &["job", "list"]).refused(&["ListJobs is for", "north", "an agency"]);
+    call_with_identity(&as_node, &["job", "list"]).refused(&[
+        "ListJobs is for",
+        "north",
+        "an agency",
+    ]);
 
     // A researcher can cancel only their own jobs; an operator can cancel any job.
     std::fs::write(file, Job::new(["north", "east", "west"], 3).to_toml()).unwrap();
-    let first = elsewhere(&ada, &["job", "submit", file]).last_line();
-    let second = elsewhere(&ada, &["job", "submit", file]).last_line();
-    let cancel = |who: &std::path::Path, id: &str| elsewhere(who, &["job", "cancel", id]);
-    let arrange = |who: &std::path::Path, how: &str| elsewhere(who, &["job", how, &first]);
+    let first = call_with_identity(&ada, &["job", "submit", file]).last_line();
+    let second = call_with_identity(&ada, &["job", "submit", file]).last_line();
+    let cancel = |who: &std::path::Path, id: &str| call_with_identity(who, &["job", "cancel", id]);
+    let arrange = |who: &std::path::Path, how: &str| call_with_identity(who, &["job", how, &first]);
     arrange(&bob, "hold").refused(&["submitted by researcher/ada", "an operator"]);
     arrange(&carl, "hold").refused(&["ArrangeJob is for"]);
     arrange(&ada, "hold").ok();
@@ -92,41 +97,41 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     cancel(&ada, &first).ok();
     cancel(&olga, &second).ok();
     assert_eq!(aggregator.status(&second)["reason"], "cancelled by operator/olga");
-    elsewhere(&ada, &["job", "status", "toy-0"]).refused(&["no job toy-0", "job list"]);
+    call_with_identity(&ada, &["job", "status", "toy-0"]).refused(&["no job toy-0", "job list"]);
 
     // Revoking access ends the user's jobs, and a later user with the same name does not own them.
-    let left = elsewhere(&bob, &["job", "submit", file]).last_line();
-    let revoked = elsewhere(&olga, &["role", "revoke", "researcher/bob"]).ok();
+    let left = call_with_identity(&bob, &["job", "submit", file]).last_line();
+    let revoked = call_with_identity(&olga, &["role", "revoke", "researcher/bob"]).ok();
     assert!(revoked.contains("jobs that have ended") && revoked.contains(&left), "{revoked}");
     let reason = aggregator.status(&left)["reason"].clone();
     assert!(reason.as_str().unwrap().contains("researcher/bob, who had submitted it"), "{reason}");
     let again = ["role", "token", "--role", "researcher", "--name", "bob"];
-    let token = elsewhere(&olga, &again);
+    let token = call_with_identity(&olga, &again);
     assert!(token.stderr.contains("starts afresh"), "{token:?}");
     let next = root.join("bob-2");
     try_person(aggregator, &next, &token.last_line()).ok();
-    elsewhere(&next, &["job", "retire", &left]).refused(&["researcher/bob (revoked "]);
+    call_with_identity(&next, &["job", "retire", &left]).refused(&["researcher/bob (revoked "]);
     std::fs::write(file, "agencies = [").unwrap();
-    elsewhere(&ada, &["job", "submit", file]).refused(&["job.toml"]);
+    call_with_identity(&ada, &["job", "submit", file]).refused(&["job.toml"]);
 
     // The operator can enrol and revoke an agency.
-    let token = elsewhere(&olga, &["enrol", "token", "--agency", "west"]).last_line();
+    let token = call_with_identity(&olga, &["enrol", "token", "--agency", "west"]).last_line();
     let west = Node::new("west", &root);
     west.try_enrol(&aggregator.url(), &token).ok();
-    assert!(elsewhere(&ada, &["agency", "list"]).ok().contains("west"));
-    elsewhere(&olga, &["node", "revoke", "west"]).ok();
-    let list = elsewhere(&carl, &["agency", "list"]).ok();
+    assert!(call_with_identity(&ada, &["agency", "list"]).ok().contains("west"));
+    call_with_identity(&olga, &["node", "revoke", "west"]).ok();
+    let list = call_with_identity(&carl, &["agency", "list"]).ok();
     assert!(list.lines().any(|l| l.starts_with("west") && l.contains("revoked")), "{list}");
     // An operator cannot create operators, and loses access when the role is revoked.
     let role = ["role", "token", "--role", "operator", "--name", "eve"];
-    elsewhere(&olga, &role).refused(&["own machine", "aggregator role token"]);
-    let token = elsewhere(&olga, &["role", "token", "--role", "auditor", "--name", "eve"]);
+    call_with_identity(&olga, &role).refused(&["own machine", "aggregator role token"]);
+    let token = call_with_identity(&olga, &["role", "token", "--role", "auditor", "--name", "eve"]);
     try_person(aggregator, &root.join("eve"), &token.last_line()).ok();
     aggregator.call(&["role", "revoke", "operator/olga"]).ok();
     crate::identity::help::wait_for("the operator is refused", || {
-        elsewhere(&olga, &["job", "list"]).code != Some(0)
+        call_with_identity(&olga, &["job", "list"]).code != Some(0)
     });
-    elsewhere(&olga, &["job", "list"]).refused(&["revoked"]);
+    call_with_identity(&olga, &["job", "list"]).refused(&["revoked"]);
     let people = aggregator.call(&["role", "list"]).ok();
     assert!(people.lines().any(|l| l.contains("operator/olga") && l.contains("revoked")));
 }
@@ -144,11 +149,12 @@ fn a_token_is_for_one_kind_of_member() {
     node.try_enrol(&aggregator.url(), &token).refused(&["auditor/ada", "aggregator connect"]);
     let folder = root.join("ada");
     try_person(aggregator, &folder, &token).ok();
-    try_person(aggregator, &folder, &token).refused(&["already holds an identity", "nothing was changed"]);
+    try_person(aggregator, &folder, &token)
+        .refused(&["already holds an identity", "nothing was changed"]);
     try_person(aggregator, &root.join("z"), &token).refused(&["used already"]);
     aggregator
         .call(&["role", "token", "--role", "king", "--name", "ada"])
         .refused(&["operator, researcher, auditor"]);
     aggregator.call(&["role", "revoke", "north"]).refused(&["node revoke"]);
-    elsewhere(&root.join("none"), &["job", "list"]).refused(&["aggregator connect"]);
+    call_with_identity(&root.join("none"), &["job", "list"]).refused(&["aggregator connect"]);
 }

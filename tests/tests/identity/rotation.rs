@@ -1,9 +1,9 @@
 //! Tests that the certificate authority can be rotated during a job without manual steps at the agencies.
 
-use tributary_tests::{Node, SOON};
+use tributary_tests::{Node, SHORT_TIMEOUT};
 use tributary_transport::NodeCredentials;
 
-use crate::identity::help::{federation, look_often, person, try_connect, wait_for};
+use crate::identity::help::{check_renewal_often, federation, person, try_connect, wait_for};
 
 #[test]
 fn the_authority_is_replaced_while_a_federation_works() {
@@ -21,11 +21,11 @@ fn the_authority_is_replaced_while_a_federation_works() {
     federation.aggregator.call(&["ca", "retire"]).refused(&["ca rotate"]);
     federation.aggregator.call(&["ca", "rotate"]).ok();
     federation.aggregator.call(&["ca", "rotate"]).refused(&["already", "ca retire"]);
-    federation.aggregator.process().wait_for_log("certificates reloaded", SOON);
+    federation.aggregator.process().wait_for_log("certificates reloaded", SHORT_TIMEOUT);
     // Earlier tokens remain valid, and new members learn both authorities.
     let west = Node::new("west", &root);
     west.enrol(&federation.aggregator);
-    look_often(&west);
+    check_renewal_often(&west);
     let both = NodeCredentials::load(west.dir()).unwrap();
     assert_eq!(both.authorities().unwrap().len(), 2);
     // That node is not running, so it has not reported which authorities it trusts.
@@ -36,21 +36,21 @@ fn the_authority_is_replaced_while_a_federation_works() {
     wait_for("every agency is ready", || status().contains("every agency is ready"));
     assert!(status().contains("researcher/ada"), "people are named, too: {}", status());
     // The user's next command adopts the new authority.
-    crate::identity::help::elsewhere(&ada, &["job", "list"]).ok();
-    crate::identity::help::elsewhere(&ada, &["job", "list"]).ok();
+    crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
+    crate::identity::help::call_with_identity(&ada, &["job", "list"]).ok();
     assert!(!status().contains("researcher/ada"), "{}", status());
 
     // One command renews the certificate and also fetches the new authority.
-    crate::identity::help::elsewhere(&bob, &["job", "list"]).ok();
+    crate::identity::help::call_with_identity(&bob, &["job", "list"]).ok();
     let retired = federation.aggregator.call(&["ca", "retire"]).ok();
     assert!(!retired.contains("new token"), "{retired}");
     wait_for("the old certificate is refused", || {
         try_connect(&federation.aggregator, &old).is_some()
     });
-    federation.aggregator.cut_short(&job);
+    federation.aggregator.cancel_after_progress(&job);
     // All members keep working under the new authority alone, also after a restart.
     for who in [&ada, &bob] {
-        crate::identity::help::elsewhere(who, &["job", "list"]).ok();
+        crate::identity::help::call_with_identity(who, &["job", "list"]).ok();
     }
     assert_eq!(federation.nodes[0].terminate(), Some(0));
     federation.nodes[0].serve();

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, expect_words};
-use tributary_tests::{Outcome, Process, SOON, eventually};
+use tributary_tests::{Outcome, Process, SHORT_TIMEOUT, eventually};
 use tributary_transport::{EnrolmentToken, Invitation};
 
 const CARD: &str = "title = 't'\ndescription = 'd'\ncontact = { name = 'n', email = 'n@agency.example' }\n\
@@ -80,7 +80,7 @@ impl Scene {
     fn serve(&self) -> Process {
         let mut aggregator =
             self.spawn("aggregator", "tributary aggregator serve --data-dir central");
-        aggregator.wait_for_log("aggregator serves", SOON);
+        aggregator.wait_for_log("aggregator serves", SHORT_TIMEOUT);
         aggregator
     }
 
@@ -204,7 +204,7 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
             _ => drop(scene.run(&format!("EDITOR='cp card.toml'; {fix}")).ok()),
         }
     }
-    eventually("nothing prevents work", SOON, || {
+    eventually("nothing prevents work", SHORT_TIMEOUT, || {
         let checks = scene.checks("node", "a");
         checks.is_empty().then_some(()).ok_or(checks)
     });

@@ -12,7 +12,7 @@ use std::process::Command;
 use serde_json::Value;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
-use tributary_tests::{Federation, Node, SOON, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 use self::servers::Servers;
 use crate::observe::{free, get};
@@ -29,13 +29,13 @@ fn fences(language: &str) -> Vec<String> {
 }
 
 /// Returns the guide's notification targets, pointed at the test's servers.
-fn of_guide(servers: &Servers) -> String {
+fn guide_targets(servers: &Servers) -> String {
     let at = servers.file("").display().to_string();
     let targets = fences("toml")[0]
         .replace("/var/log/tributary-node/", &at)
-        .replace("logs.example.gov:6514", &servers.at("tls"))
-        .replace("mail.example.gov:587", &servers.at("starttls"))
-        .replace("chat.example.gov", &servers.at("https"))
+        .replace("logs.example.gov:6514", &servers.address("tls"))
+        .replace("mail.example.gov:587", &servers.address("starttls"))
+        .replace("chat.example.gov", &servers.address("https"))
         .replace("_file = \"", &format!("_file = \"{at}"));
     assert_eq!(
         targets.matches("://").count(),
@@ -61,7 +61,7 @@ fn targets(servers: &Servers, lines: &[&str]) -> String {
     let names = ["http", "https", "smtp", "smtps", "starttls", "tcp", "mutual"];
     let text = names
         .iter()
-        .fold(text, |text, name| text.replace(&format!("{{{name}}}"), &servers.at(name)));
+        .fold(text, |text, name| text.replace(&format!("{{{name}}}"), &servers.address(name)));
     text.replace("~/", &servers.file("").display().to_string())
 }
 
@@ -99,50 +99,54 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     federation
         .aggregator
         .process()
-        .wait_for_log("follow: delivery to signed failed: it answers 503", SOON);
-    servers.said("central-file", &["agency-away"]);
+        .wait_for_log("follow: delivery to signed failed: it answers 503", SHORT_TIMEOUT);
+    servers.wait_for_text("central-file", &["agency-away"]);
     federation.aggregator.kill();
     fs::rename(servers.file("central-file"), servers.file("central-file.1")).unwrap();
     federation.aggregator.serve();
-    let told = servers.heard("signed.jsonl", &["\"waits\"", &job, "not connected"]);
-    let tried = servers.heard("tried.jsonl", &[]);
+    let told = servers.wait_for_json("signed.jsonl", &["\"waits\"", &job, "not connected"]);
+    let tried = servers.wait_for_json("tried.jsonl", &[]);
     assert!(tried.len() == 2 && tried.iter().all(|notice| *notice == told[0]), "{tried:?}");
     assert_eq!(servers.read("chat.jsonl"), "", "no redirect is followed");
 
     // Configure one node as the guide describes.
-    let key = federation.nodes[0].ask_for_approval();
-    federation.nodes[0].edit("node.toml", |text| format!("{text}\n{}", of_guide(&servers)));
+    let key = federation.nodes[0].require_approval();
+    federation.nodes[0].edit("node.toml", |text| format!("{text}\n{}", guide_targets(&servers)));
     let said = run(&fences("sh")[0], &federation.nodes[0], &servers);
     assert_eq!(said.matches("accepted a test notification").count(), 3, "{said}");
-    servers.heard("mail.jsonl", &["stewards@example.gov", "notifications arrive here"]);
+    servers.wait_for_json("mail.jsonl", &["stewards@example.gov", "notifications arrive here"]);
     federation.nodes[0].serve_with(&[("SSL_CERT_FILE", servers.file("ca.pem").to_str().unwrap())]);
     federation.nodes[1..].iter_mut().for_each(Node::serve);
     let (north, aggregator) = (&federation.nodes[0], &federation.aggregator);
     let hash = north.wait_for_request();
-    servers.heard("mail.jsonl", &["stewards@example.gov", &hash[..12], "waits for an approval"]);
+    servers.wait_for_json(
+        "mail.jsonl",
+        &["stewards@example.gov", &hash[..12], "waits for an approval"],
+    );
     north
         .call(&["requests", "approve", &hash, "--key", key.to_str().unwrap(), "--expires", "1d"])
         .ok();
     aggregator.wait_until_done(&job);
-    servers.said("texts", &[&format!("tcp tributary-aggregator ended: job {job} is done")]);
-    servers.heard("chat.jsonl", &["\"ended\"", &hash]);
+    servers
+        .wait_for_text("texts", &[&format!("tcp tributary-aggregator ended: job {job} is done")]);
+    servers.wait_for_json("chat.jsonl", &["\"ended\"", &hash]);
 
     // Untrusted text from other parties.
     north.call(&["dataset", "withdraw", "--name", "toy", "--reason", ACTIVE, "--yes"]).ok();
-    let chat = servers.heard("chat.jsonl", &["\"withdrawn\""]).pop().unwrap();
+    let chat = servers.wait_for_json("chat.jsonl", &["\"withdrawn\""]).pop().unwrap();
     let text = chat["text"].as_str().unwrap();
     assert!(
         text.contains("!channel") && !text.contains(['<', '@']) && !text.contains("]("),
         "{text}"
     );
     assert_eq!(chat["entry"]["body"]["reason"], ACTIVE);
-    let mail = servers.heard("mail.jsonl", &["withdrew toy"]).pop().unwrap();
+    let mail = servers.wait_for_json("mail.jsonl", &["withdrew toy"]).pop().unwrap();
     let subject = mail["subject"].as_str().unwrap();
     assert!(
         subject.contains("=0D=0A") && mail["text"].as_str().unwrap().contains(ACTIVE),
         "{mail}"
     );
-    servers.heard("signed.jsonl", &["north has withdrawn toy"]);
+    servers.wait_for_json("signed.jsonl", &["north has withdrawn toy"]);
 
     // A job that fails because its researcher's access is revoked, and which the hub never sees.
     let token =
@@ -156,13 +160,13 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     remote(&["connect", "--aggregator", &aggregator.url(), "--token-file", "ada.token"]).ok();
     let lost = remote(&["job", "submit", "job.toml"]).last_line();
     aggregator.call(&["role", "revoke", "researcher/ada"]).ok();
-    servers.heard(
+    servers.wait_for_json(
         "mail.jsonl",
         &["[\"a@example.gov\", \"b@example.gov\"]", &format!("job {lost} has failed")],
     );
-    servers.said("texts", &["mutual tributary-aggregator revoked: ", "researcher/ada"]);
+    servers.wait_for_text("texts", &["mutual tributary-aggregator revoked: ", "researcher/ada"]);
 
-    let told = servers.heard("signed.jsonl", &["\"failed\"", &lost]);
+    let told = servers.wait_for_json("signed.jsonl", &["\"failed\"", &lost]);
     let numbers: Vec<_> = told.iter().map(|notice| notice["entry"]["sequence"].as_u64()).collect();
     assert!(numbers.is_sorted(), "{numbers:?}");
     let count = |kind: &str| told.iter().filter(|notice| notice["kind"] == kind).count();
@@ -243,7 +247,8 @@ fn nothing_goes_to_a_server_that_is_not_trusted(
         ("password", "535"),
         ("gone", "gone"),
     ] {
-        let line = said.lines().find_map(|line| line.split_once(&format!("{name} was not notified")));
+        let line =
+            said.lines().find_map(|line| line.split_once(&format!("{name} was not notified")));
         assert!(line.is_some_and(|(_, rest)| rest.contains(why)), "{name}: {said}");
     }
     assert!(!said.contains("sesame") && !said.contains("/chat/"), "{said}");
@@ -253,7 +258,7 @@ fn nothing_goes_to_a_server_that_is_not_trusted(
 fn copies_are_the_record(federation: &Federation, servers: &Servers) {
     let (aggregator, north) = (&federation.aggregator, &federation.nodes[0]);
     let is_copy = |record: &str, files: &[&str]| {
-        eventually(&format!("{files:?} have the record"), SOON, || {
+        eventually(&format!("{files:?} have the record"), SHORT_TIMEOUT, || {
             let text: String = files.iter().map(|name| servers.read(name)).collect();
             let mut seen = std::collections::BTreeSet::new();
             let once: String =
@@ -272,7 +277,8 @@ fn copies_are_the_record(federation: &Federation, servers: &Servers) {
     assert!(last["sequence"].as_u64() > Some(10), "{last}");
     let said = run(&fences("sh")[1], north, servers);
     assert!(
-        said.contains("copy.jsonl holds") && said.contains("the beginning of this node's audit log"),
+        said.contains("copy.jsonl holds")
+            && said.contains("the beginning of this node's audit log"),
         "{said}"
     );
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::Value;
-use tributary_tests::{Process, SOON, eventually, python};
+use tributary_tests::{Process, SHORT_TIMEOUT, eventually, python};
 
 use crate::observe::free;
 
@@ -29,7 +29,7 @@ impl Servers {
             return None;
         }
         let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-        let python = python::with(
+        let python = python::interpreter_with(
             "aiosmtpd, opentelemetry.proto, standardwebhooks",
             "notices.txt",
             temporary,
@@ -40,7 +40,7 @@ impl Servers {
         let mut script = Command::new(python);
         script.arg(python::folder().join("notices.py")).arg(dir);
         let mut script = Process::spawn("notices.py", &mut script, &dir.join("python.log"));
-        script.wait_for_log("listening", SOON);
+        script.wait_for_log("listening", SHORT_TIMEOUT);
         let ports = fs::read_to_string(dir.join("ports.json")).unwrap();
         let mut ports: Value = serde_json::from_str(&ports).unwrap();
         let (tcp, tls, mutual, at) = (free().port(), free().port(), free().port(), dir.display());
@@ -68,7 +68,7 @@ impl Servers {
         rsyslog.args(["-n", "-i", "NONE", "-f"]).arg(dir.join("rsyslog.conf"));
         let rsyslog = Process::spawn("rsyslogd", &mut rsyslog, &dir.join("rsyslog.log"));
         for port in [tcp, tls, mutual] {
-            eventually("rsyslog listens", SOON, || {
+            eventually("rsyslog listens", SHORT_TIMEOUT, || {
                 std::net::TcpStream::connect(("127.0.0.1", port)).map_err(|_| rsyslog.log())
             });
         }
@@ -76,7 +76,7 @@ impl Servers {
     }
 
     /// Returns a server's address as `127.0.0.1:PORT`.
-    pub fn at(&self, server: &str) -> String {
+    pub fn address(&self, server: &str) -> String {
         format!("127.0.0.1:{}", self.ports[server].as_u64().unwrap())
     }
 
@@ -90,14 +90,17 @@ impl Servers {
 
     /// Waits until a line of the file contains all of `words`, and returns the file's JSON lines.
     #[track_caller]
-    pub fn heard(&self, name: &str, words: &[&str]) -> Vec<Value> {
-        self.said(name, words).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    pub fn wait_for_json(&self, name: &str, words: &[&str]) -> Vec<Value> {
+        self.wait_for_text(name, words)
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect()
     }
 
     /// Waits until a line of the file contains all of `words`, and returns the file's text.
     #[track_caller]
-    pub fn said(&self, name: &str, words: &[&str]) -> String {
-        eventually(&format!("{name} has {words:?}"), SOON, || {
+    pub fn wait_for_text(&self, name: &str, words: &[&str]) -> String {
+        eventually(&format!("{name} has {words:?}"), SHORT_TIMEOUT, || {
             let text = self.read(name);
             let has = text.lines().any(|line| words.iter().all(|word| line.contains(word)));
             if has && text.ends_with('\n') { Ok(text) } else { Err(text) }

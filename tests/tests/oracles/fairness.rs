@@ -30,7 +30,7 @@ fn another_library_gives_the_same_figures_by_group() {
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = python::with("fairlearn", "fairness.txt", temporary);
+    let python = python::interpreter_with("fairlearn", "fairness.txt", temporary);
     let Some(python) = python else { return };
     let (folder, scenarios) = (tempfile::tempdir().unwrap(), root().join("simulations/scenarios"));
     let mut job = fs::read_to_string(scenarios.join("states-job.toml")).unwrap();

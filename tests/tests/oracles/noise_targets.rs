@@ -36,7 +36,9 @@ fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
     let names: Vec<String> = (0..agencies).map(|i| format!("a{i}")).collect();
     let head = format!("name = 'j'\ndescription = 'A job.'\ndataset = 'd'\nagencies = {names:?}");
     let declared = vec![10_000; agencies];
-    let spec = JobSpec::from_toml(&format!("{head}\n{sections}")).unwrap().settled(&declared);
+    let spec = JobSpec::from_toml(&format!("{head}\n{sections}"))
+        .unwrap()
+        .with_resolved_defaults(&declared);
     let mut in_advance = spec.clone();
     in_advance.secure_aggregation.keep_attempts_of_version_12();
     [spec, in_advance].map(|spec| Plan::expected(&spec, &declared, false).unwrap())

@@ -82,7 +82,7 @@ fn the_example_notebook_runs() {
 /// Runs tests of the Python package from its sources.
 fn check(scripts: &[&str], (modules, requirements): (&str, &str)) {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with(modules, requirements, temporary) else { return };
+    let Some(python) = python::interpreter_with(modules, requirements, temporary) else { return };
     let package = root().join("python");
     for script in scripts {
         let mut command = Command::new(&python);

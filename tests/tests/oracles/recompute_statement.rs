@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use tributary_dp::{
-    Accountant, Compact, Identification, JobPrivacy, Part, Planned, PrivacyStatement, Release,
-    ReleaseParameters, Unit,
+    Accountant, Compact, Identification, JobPrivacy, Part, PrivacyStatement, Release,
+    ReleaseParameters, ReleaseSeries, Unit,
 };
 use tributary_job::{JobSpec, Plan};
 
@@ -97,18 +97,18 @@ fn statement(compact: Option<Compact>, accountant: Accountant) -> PrivacyStateme
         })
         .unwrap()
     };
-    let statistics = Planned {
+    let statistics = ReleaseSeries {
         kind: "statistics".into(),
         release: release(30, 20.0, 1.0, None),
         count: 3,
         part: Part::All,
     };
-    let mut job = JobPrivacy::of("training", release(100_000, 2.0, 0.04, compact), 300, 1e-6);
+    let mut job = JobPrivacy::new("training", release(100_000, 2.0, 0.04, compact), 300, 1e-6);
     job.others = vec![statistics];
     if accountant == Accountant::Losses {
         let release = release(41, 6.0, 1.0, None);
         let (kind, part) = ("evaluation".to_owned(), Part::HeldOut);
-        job.others.push(Planned { kind, release, count: 9, part });
+        job.others.push(ReleaseSeries { kind, release, count: 9, part });
         job.main.part = Part::Trained;
     }
     statement_for(&JobPrivacy { accountant, ..job })
@@ -177,11 +177,11 @@ fn the_default_noise_of_measurements_divides_the_target_epsilon() {
     for target in [0.1, 0.3, 0.5, 2.0] {
         let privacy = format!("mode = \"record\"\nepsilon = {target:?}\ndelta = 1e-6");
         let text = format!("{before}[privacy]\n{privacy}\n[evaluation]\nevery = 20\n");
-        let spec = JobSpec::from_toml(&text).unwrap().settled(&[2000; 5]);
+        let spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[2000; 5]);
         let job = Plan::expected(&spec, &[2000; 5], false).unwrap().privacy.unwrap();
         let [statistics, evaluation] =
             ["statistics", "evaluation"].map(|kind| job.release(kind).unwrap().clone());
-        let share = |main: &Planned, others: &[Planned]| {
+        let share = |main: &ReleaseSeries, others: &[ReleaseSeries]| {
             let part = JobPrivacy { main: main.clone(), others: others.to_vec(), ..job.clone() };
             recomputed_epsilon(&python, &part) / target
         };

@@ -62,7 +62,7 @@ fn the_checkers_of_its_forms_accept_a_release() {
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with(MODULES, "release.txt", temporary) else { return };
+    let Some(python) = python::interpreter_with(MODULES, "release.txt", temporary) else { return };
     let folder = tempfile::tempdir().unwrap();
     let (out, release) = (folder.path().join("toy"), folder.path().join("release"));
     let scenario = root().join("simulations/scenarios/toy.toml");
@@ -70,7 +70,7 @@ fn the_checkers_of_its_forms_accept_a_release() {
     call_within(run.arg(&out).arg(&scenario), LIMIT).ok();
 
     let run = RunDir::find(&out).unwrap();
-    let replayed = Replay::of(&run).unwrap();
+    let replayed = Replay::verify(&run).unwrap();
     let key = ReleaseKey::load_or_create(&folder.path().join("release-key.pem")).unwrap();
     let signer = (key.public_pem(), |message: &[u8]| key.sign(message));
     let seed = Scenario::load(&scenario).unwrap().seed;

@@ -10,7 +10,7 @@ use tributary_tests::python;
 #[test]
 fn trees_say_the_same_in_xgboost() {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("xgboost", "interop.txt", temporary) else {
+    let Some(python) = python::interpreter_with("xgboost", "interop.txt", temporary) else {
         return;
     };
     let script = python::folder().join("load_xgboost.py");

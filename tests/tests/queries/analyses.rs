@@ -10,7 +10,7 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, expect_words};
 use tributary_tests::federation::RECORDS;
 use tributary_tests::table::table;
-use tributary_tests::{Federation, Node, SOON, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 use super::asking::{CARD, job_of};
 
@@ -48,7 +48,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
     let regress = |more: &[&str]| {
         federation.aggregator.call(&[&["regress", FORMULA, "toy"][..], more].concat())
     };
-    eventually("every agency can be asked", SOON, || {
+    eventually("every agency can be asked", SHORT_TIMEOUT, || {
         let plan = regress(&["--plan"]);
         if plan.code == Some(0) && !plan.stderr.contains("without") {
             Ok(())

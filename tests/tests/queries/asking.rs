@@ -12,9 +12,9 @@ use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, expect_words};
 use tributary_tests::federation::RECORDS;
 use tributary_tests::table::table;
-use tributary_tests::{Federation, Node, Outcome, SOON, eventually};
+use tributary_tests::{Federation, Node, Outcome, SHORT_TIMEOUT, eventually};
 
-use crate::identity::help::{elsewhere, person};
+use crate::identity::help::{call_with_identity, person};
 
 const QUESTION: &str =
     "SELECT kind, COUNT(*) AS n, AVG(x1) AS x FROM toy GROUP BY kind ORDER BY kind";
@@ -87,10 +87,10 @@ fn agencies_answer_a_question_and_are_charged_once() {
     federation.serve_nodes();
     let root = federation.root().to_owned();
     let ada = person(&federation.aggregator, &root, "researcher", "ada");
-    let ask = |more: &[&str]| elsewhere(&ada, &[&["query", QUESTION][..], more].concat());
+    let ask = |more: &[&str]| call_with_identity(&ada, &[&["query", QUESTION][..], more].concat());
 
     // Dataset cards and sessions appear shortly after the nodes start.
-    let plan = eventually("everybody can be asked", SOON, || {
+    let plan = eventually("everybody can be asked", SHORT_TIMEOUT, || {
         let Outcome { code, stdout, stderr, .. } = ask(&["--plan"]);
         let complete = code == Some(0) && !stderr.contains("without");
         if complete { Ok(stdout) } else { Err(stderr) }
@@ -128,7 +128,7 @@ fn agencies_answer_a_question_and_are_charged_once() {
 
     // A repeated query is answered from the store, also for other users.
     let bob = person(&federation.aggregator, &root, "researcher", "bob");
-    let again = elsewhere(&bob, &["query", "--format", "json", QUESTION]);
+    let again = call_with_identity(&bob, &["query", "--format", "json", QUESTION]);
     expect_words("again", &again.stderr, &[&job, "the stored answer", "--again"]);
     assert_eq!(again.ok(), json);
     let back = federation.aggregator.call(&["query", "--job", &job, "--format", "json"]);
@@ -155,7 +155,7 @@ fn a_question_that_cannot_be_asked_says_why() {
     let ask = |sql: &str| federation.aggregator.call(&["query", sql]);
     ask("SELECT MAX(x1) FROM toy").refused(&["line 1, column 8: MAX shows a single record"]);
     let few = ["1 agency can be asked about toy", "east: it has published no card"];
-    eventually("one agency has a card", SOON, || {
+    eventually("one agency has a card", SHORT_TIMEOUT, || {
         let said = ask("SELECT COUNT(*) FROM toy").stderr;
         if few.iter().all(|part| said.contains(part)) { Ok(()) } else { Err(said) }
     });

@@ -9,9 +9,9 @@ use std::process::Command;
 use serde_json::Value;
 use tributary_tests::call::call;
 use tributary_tests::session::RawSession;
-use tributary_tests::{Federation, SOON, eventually, python};
+use tributary_tests::{Federation, SHORT_TIMEOUT, eventually, python};
 
-use crate::identity::help::{elsewhere, person};
+use crate::identity::help::{call_with_identity, person};
 
 /// A steward's edits to the template that `--new` prints.
 const FILLED: [(&str, &str); 6] = [
@@ -38,8 +38,8 @@ fn a_researcher_finds_what_a_steward_has_written() {
     let Federation { aggregator, nodes, .. } = &federation;
     let ada = person(aggregator, federation.root(), "researcher", "ada");
     let until = |words: &str, line: &str| {
-        eventually(&format!("{words}: {line}"), SOON, || {
-            let found = elsewhere(&ada, &["catalogue", "search", words]).ok();
+        eventually(&format!("{words}: {line}"), SHORT_TIMEOUT, || {
+            let found = call_with_identity(&ada, &["catalogue", "search", words]).ok();
             if found.contains(line) { Ok(()) } else { Err(found) }
         });
     };
@@ -72,7 +72,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
     until("delay", "  columns   x1 (min, -4 to 4)\n");
     until("", "toy  3 agencies, 900 records: Made-up visits\n");
     let show = |dataset: &str, format: &str| {
-        elsewhere(&ada, &["catalogue", "show", dataset, "--format", format])
+        call_with_identity(&ada, &["catalogue", "show", dataset, "--format", format])
     };
     assert!(
         show("north/toy", "text").ok().contains("GRU NCU: general research use; no commercial use")
@@ -88,7 +88,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
     assert_eq!(whole["card"]["facts"]["records"], 300);
     assert_eq!(whole["signature"].as_str().map(str::len), Some(128));
     let eve = person(aggregator, federation.root(), "auditor", "eve");
-    elsewhere(&eve, &["catalogue", "show", "north/toy"]).ok();
+    call_with_identity(&eve, &["catalogue", "show", "north/toy"]).ok();
 
     // Other catalogues can read it.
     let data = federation.root().join("data.json");
@@ -117,7 +117,7 @@ fn is_dcat(file: &Path) {
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("jsonschema", "dcat.txt", temporary) else {
+    let Some(python) = python::interpreter_with("jsonschema", "dcat.txt", temporary) else {
         return;
     };
     let script = python::folder().join("schemas/check_dcat.py");
@@ -131,7 +131,7 @@ fn is_croissant(file: &Path) {
         return;
     }
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("mlcroissant", "croissant.txt", temporary) else {
+    let Some(python) = python::interpreter_with("mlcroissant", "croissant.txt", temporary) else {
         return;
     };
     call(Command::new(python).arg(python::folder().join("schemas/check_croissant.py")).arg(file))

@@ -21,7 +21,7 @@ fn an_answer_does_not_depend_on_how_agencies_write_their_values() {
 
 fn agrees(script: &str) {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("duckdb", "duckdb.txt", temporary) else { return };
+    let Some(python) = python::interpreter_with("duckdb", "duckdb.txt", temporary) else { return };
     let script = python::folder().join(script);
     let mut command = Command::new(python);
     let outcome = call(command.arg(script).arg(binaries::path(Program::Simulate)));

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 use serde_json::Value;
-use tributary_tests::{Federation, SOON, eventually};
+use tributary_tests::{Federation, SHORT_TIMEOUT, eventually};
 
 const QUESTION: &str = r#"
 name = "query-rows"
@@ -60,13 +60,13 @@ fn questions_are_answered_between_two_rounds_of_training() {
 #[test]
 fn a_question_that_waits_for_a_steward_holds_up_no_other() {
     let mut federation = enrolled();
-    let key = federation.node("south").ask_for_approval();
+    let key = federation.node("south").require_approval();
     federation.serve_nodes();
     let (aggregator, south) = (&federation.aggregator, &federation.nodes[2]);
     let ask = |name| aggregator.try_submit(&QUESTION.replace("query-rows", name)).last_line();
     let [first, next] = ["query-first", "query-next"].map(ask);
     let approve = |name: &str| {
-        let hash = eventually(&format!("{name} waits for a steward"), SOON, || {
+        let hash = eventually(&format!("{name} waits for a steward"), SHORT_TIMEOUT, || {
             let list = south.call(&["requests", "list", "--json"]).ok();
             let list: Value = serde_json::from_str(&list).unwrap();
             let request = list.as_array().into_iter().flatten().find(|r| r["name"] == name);
@@ -97,7 +97,7 @@ fn a_dataset_is_registered_beside_a_running_job() {
         let survivors = s["survivors_last"].as_array().unwrap();
         survivors.iter().any(|name| name == "isle") && s["round"].as_u64() > Some(round + 3)
     };
-    federation.aggregator.wait_until(&job, "with isle again", SOON, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let isle = federation.node("isle");
     isle.settled_budget("toy");
@@ -106,5 +106,5 @@ fn a_dataset_is_registered_beside_a_running_job() {
     let distinct: std::collections::BTreeSet<_> = charges.iter().collect();
     assert_eq!(distinct.len(), charges.len());
     isle.call(&["status"]).ok();
-    assert!(isle.process().ended().is_none());
+    assert!(isle.process().exit_status().is_none());
 }

@@ -2,7 +2,7 @@
 
 use tributary_tests::call::expect_words;
 use tributary_tests::table::table;
-use tributary_tests::{Federation, Job, SOON};
+use tributary_tests::{Federation, Job, SHORT_TIMEOUT};
 
 #[test]
 fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
@@ -50,7 +50,7 @@ fn a_job_beyond_the_datasets_limit_fails_and_names_the_agency() {
     assert!(!reason.contains(char::is_numeric), "{reason}");
     let log = federation.node("south").process();
     for words in ["dataset spent: this job would bring the total", "the limit is 2.500", "so far"] {
-        log.wait_for_log(words, SOON);
+        log.wait_for_log(words, SHORT_TIMEOUT);
     }
     for agency in ["north", "east", "south"] {
         federation.node(agency).settled_budget("spent");

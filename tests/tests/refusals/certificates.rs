@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use tributary_tests::{Aggregator, Federation, Node, SOON};
+use tributary_tests::{Aggregator, Federation, Node, SHORT_TIMEOUT};
 use tributary_transport::{
     AgencyName, CertificateAuthority, CertificateRequest, NodeCredentials, TrustDomain,
 };
@@ -34,8 +34,8 @@ fn a_foreign_or_expired_certificate_does_not_get_in() {
     // Only the aggregator can fix this, so the node keeps running and retrying.
     federation.nodes[0].serve();
     let process = federation.nodes[0].process();
-    process.wait_for_log("does not come from the federation's authority", SOON);
-    process.wait_for_log("intercepting", SOON);
+    process.wait_for_log("does not come from the federation's authority", SHORT_TIMEOUT);
+    process.wait_for_log("intercepting", SHORT_TIMEOUT);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
 
     expired(federation.aggregator.dir(), "north").save(&own).unwrap();

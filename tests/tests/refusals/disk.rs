@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-use tributary_tests::{Aggregator, Federation, SOON, python};
+use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT, python};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
@@ -34,7 +34,7 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     federation.aggregator.wait_for_round(&job, 2);
 
     let stands_still = |aggregator: &mut Aggregator, times: usize| {
-        let deadline = Instant::now() + SOON;
+        let deadline = Instant::now() + SHORT_TIMEOUT;
         loop {
             let log = aggregator.process().log();
             if log.matches("All jobs pause").count() >= times {
@@ -75,7 +75,7 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
     let free = |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
-    federation.aggregator.wait_until(&job, "over", SOON, free);
+    federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, free);
     let evidence = federation.evidence(&job);
     assert!(evidence.rounds.len() as u64 >= round + 3, "no certified round was lost");
 }
@@ -84,7 +84,9 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
 #[test]
 fn what_one_job_cannot_store_ends_that_job_alone() {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let Some(python) = python::with("sqlite3", "accounting.txt", temporary) else { return };
+    let Some(python) = python::interpreter_with("sqlite3", "accounting.txt", temporary) else {
+        return;
+    };
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(200));
     federation.aggregator.wait_for_round(&job, 2);
@@ -102,7 +104,7 @@ fn what_one_job_cannot_store_ends_that_job_alone() {
     // Its agencies are free, and the service has never stopped.
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
-    assert!(federation.aggregator.process().ended().is_none());
+    assert!(federation.aggregator.process().exit_status().is_none());
 }
 
 #[test]

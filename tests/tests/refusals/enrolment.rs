@@ -4,8 +4,8 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use tributary_tests::lossy::{LossyLine, ProxyRule};
-use tributary_tests::{Aggregator, Node, SOON, contents};
+use tributary_tests::lossy::{LossyRelay, ProxyRule};
+use tributary_tests::{Aggregator, Node, SHORT_TIMEOUT, contents};
 
 #[test]
 fn only_a_fresh_token_of_this_aggregator_enrols() {
@@ -57,9 +57,11 @@ fn the_port_of_the_web_pages_is_named_and_a_proxys_password_stays_secret() {
     set_mode(&file("pages-key.pem"), 0o600);
     aggregator.serve();
     let (north, token) = (Node::new("north", root.path()), aggregator.token("north"));
-    north.try_enrol(&format!("https://{pages}"), &token).refused(&["port serves web pages", "7443"]);
+    north
+        .try_enrol(&format!("https://{pages}"), &token)
+        .refused(&["port serves web pages", "7443"]);
 
-    let proxy = LossyLine::proxy(ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) });
+    let proxy = LossyRelay::proxy(ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) });
     let (way, at) = (format!("http://user:pass@{}", proxy.address()), root.path().join("token"));
     fs::write(&at, token).unwrap();
     let url = aggregator.url();
@@ -133,5 +135,5 @@ fn setting_up_twice_changes_nothing() {
     Node::new("fresh", root.path()).try_enrol(&aggregator.url(), &token).ok();
     // However, it replaced north's signing key, so the operator must be warned.
     let warning = "north was enrolled already, and has another signing key now";
-    aggregator.process().wait_for_log(warning, SOON);
+    aggregator.process().wait_for_log(warning, SHORT_TIMEOUT);
 }

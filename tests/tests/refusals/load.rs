@@ -16,7 +16,7 @@ const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 const STRANGERS: usize = 200;
 
 /// Handshakes that may be under way from one address.
-const PLACES: usize = 64;
+const MAX_HANDSHAKES_PER_ADDRESS: usize = 64;
 
 /// The beginning of a TLS record with a ClientHello of 512 bytes.
 const HELLO: [u8; 9] = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc];
@@ -58,7 +58,10 @@ fn strangers_that_say_nothing_or_say_it_slowly_hold_nobody_up_and_are_closed() {
     });
     assert!(closed.load(Ordering::Relaxed));
     let log = federation.aggregator.process().log();
-    assert!(log.contains(&format!("{PLACES} handshakes from this address already")), "{log}");
+    assert!(
+        log.contains(&format!("{MAX_HANDSHAKES_PER_ADDRESS} handshakes from this address already")),
+        "{log}"
+    );
     assert!(log.matches("connection refused").count() < STRANGERS, "the log grows with every one");
 }
 

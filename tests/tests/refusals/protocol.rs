@@ -1,7 +1,7 @@
 //! Tests that a member that violates the protocol is disconnected and reported, while the others continue.
 
 use tributary_tests::session::{RawSession, hello};
-use tributary_tests::{Federation, SOON};
+use tributary_tests::{Federation, SHORT_TIMEOUT};
 use tributary_wire::PROTOCOL_VERSION;
 use tributary_wire::limits::{MAX_MESSAGE_BYTES, MAX_SECAGG_BYTES};
 use tributary_wire::session::{FromNode, Secagg, SessionRefusalCode};
@@ -18,7 +18,7 @@ fn another_protocol_version_is_refused_with_both_numbers() {
     let text = refused.text.to_string();
     assert!(text.contains("999") && text.contains(&PROTOCOL_VERSION.to_string()), "{text}");
     assert!(text.contains("update the aggregator"), "{text}");
-    federation.aggregator.process().wait_for_log("999", SOON);
+    federation.aggregator.process().wait_for_log("999", SHORT_TIMEOUT);
     // With the right protocol version, the session is accepted.
     RawSession::welcomed(&url, &dir);
 }
@@ -60,12 +60,12 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
     let back = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "with isle again", SOON, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let reason = federation.aggregator.wait_until_failed(&job);
     assert!(reason.contains("cancelled by the operator"), "{reason}");
     let free = |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
-    federation.aggregator.wait_until(&job, "over", SOON, free);
+    federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, free);
 
     // The job log blames the agency only for what it sent.
     let evidence = federation.evidence(&job);

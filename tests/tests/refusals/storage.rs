@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tributary_tests::table::table;
-use tributary_tests::{Federation, Node, SOON, contents, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, contents, eventually};
 
 #[test]
 fn a_damaged_state_database_is_refused_and_left_as_it_is() {
@@ -67,7 +67,7 @@ fn on_a_full_disk_the_node_sends_nothing_and_goes_on_by_itself_when_there_is_roo
 
     disk.fill();
     let isle = federation.node("isle");
-    isle.process().wait_for_log("resumes automatically as soon as it can write", SOON);
+    isle.process().wait_for_log("resumes automatically as soon as it can write", SHORT_TIMEOUT);
     for command in ["health", "status"] {
         isle.call(&[command]).refused(&["there is no room left in", "isle"]);
     }
@@ -80,7 +80,7 @@ fn on_a_full_disk_the_node_sends_nothing_and_goes_on_by_itself_when_there_is_roo
     let back = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "with isle again", SOON, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
     let evidence = federation.evidence(&job);
@@ -116,7 +116,7 @@ impl SmallDisk {
     pub(super) fn read_only(&self, read_only: bool) {
         let how = if read_only { "remount,ro" } else { "remount,rw" };
         // Remounting fails while a process is writing, so retry.
-        eventually(how, SOON, || {
+        eventually(how, SHORT_TIMEOUT, || {
             let mut mount = Command::new("mount");
             let output = mount.args(["-o", how]).arg(&self.0).output().unwrap();
             let problem = String::from_utf8_lossy(&output.stderr).into_owned();

@@ -5,7 +5,7 @@ use std::fs;
 
 use tributary_tests::call::expect_words;
 use tributary_tests::table::{HEADER, table};
-use tributary_tests::{Federation, Job, Node, Outcome, SOON};
+use tributary_tests::{Federation, Job, Node, Outcome, SHORT_TIMEOUT};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
@@ -35,7 +35,7 @@ fn a_table_that_is_none_is_not_registered() {
     // None of the invalid tables was registered; the corrected one is accepted.
     assert_eq!(node.call(&["dataset", "list"]).ok(), list);
     add(node, &with_line(5, "0.5,0.25,red,1")).ok();
-    assert_eq!(node.book().len(), 2, "one entry for each registered dataset");
+    assert_eq!(node.ledger_entries().len(), 2, "one entry for each registered dataset");
 }
 
 #[test]
@@ -75,8 +75,8 @@ fn a_wrong_cell_is_shown_to_its_owner_and_to_nobody_else() {
     assert!(evidence.state.parameters.iter().all(|p| p.is_finite()));
     assert!(evidence.rounds.iter().all(|r| r.survivors == AGENCIES));
     let south = federation.node("south").process();
-    south.wait_for_log("parts of the table are left out", SOON);
-    south.wait_for_log("dataset check", SOON);
+    south.wait_for_log("parts of the table are left out", SHORT_TIMEOUT);
+    south.wait_for_log("dataset check", SHORT_TIMEOUT);
     assert!(!south.log().contains("cold"), "a log is no place for a record");
     let north = federation.node("north").process().log();
     assert!(!north.contains("left out"), "{north}");
@@ -91,7 +91,7 @@ fn a_column_that_is_not_there_is_named_and_costs_nothing() {
     expect_words("the job", &reason, &["refuses the job", "schema-mismatch"]);
     for agency in AGENCIES {
         let process = federation.node(agency).process();
-        process.wait_for_log("no column \"x9\"; did you mean \"x1\"?", SOON);
+        process.wait_for_log("no column \"x9\"; did you mean \"x1\"?", SHORT_TIMEOUT);
     }
     // No budget is spent or still reserved, and the next job runs with the correct column.
     for node in &federation.nodes {

@@ -9,12 +9,12 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use tributary_tests::{Aggregator, Federation, SOON};
+use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 /// The smallest roster for a job without dropouts.
-const FEWEST: [&str; 3] = ["north", "east", "south"];
+const MIN_AGENCIES: [&str; 3] = ["north", "east", "south"];
 
 /// Throws the database away and puts a backup in its place.
 fn restore(aggregator: &Aggregator, file: &Path) -> String {
@@ -62,7 +62,7 @@ fn backup(federation: &Federation, name: &str, more: &[&str]) -> std::path::Path
 
 #[test]
 fn a_job_goes_on_after_its_newest_state_was_put_back() {
-    let mut federation = Federation::start(&FEWEST);
+    let mut federation = Federation::start(&MIN_AGENCIES);
     let job = federation.aggregator.submit(&federation.job(25));
     federation.aggregator.wait_for_round(&job, 5);
     federation.aggregator.kill();
@@ -94,7 +94,7 @@ fn a_job_goes_on_after_its_newest_state_was_put_back() {
 #[test]
 fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_release_nothing_twice()
 {
-    let mut federation = Federation::start(&FEWEST);
+    let mut federation = Federation::start(&MIN_AGENCIES);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 4);
     // Take a backup while all daemons run.
@@ -113,12 +113,15 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     let held = |s: &serde_json::Value| {
         s["step"].as_str().is_some_and(|step| step.contains("restored from a backup"))
     };
-    federation.aggregator.wait_until(&job, "held", SOON, held);
+    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, held);
     let status = federation.aggregator.status(&job);
     let reason = status["step"].as_str().unwrap();
-    for words in
-        ["released twice", "restore the newest aggregator.db", "submit it again", "Agencies that are ahead:"]
-    {
+    for words in [
+        "released twice",
+        "restore the newest aggregator.db",
+        "submit it again",
+        "Agencies that are ahead:",
+    ] {
         assert!(reason.contains(words), "{reason}");
     }
     // No agency has sent another vector.
@@ -136,7 +139,7 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     federation.aggregator.kill();
     restore(&federation.aggregator, &file);
     federation.aggregator.serve();
-    federation.aggregator.wait_until(&job, "held", SOON, held);
+    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, held);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_failed(&job);
     for node in &federation.nodes {
@@ -152,7 +155,7 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     assert!(said.contains("truncated") || said.contains("rewritten"), "{said}");
     let whole = federation.export(&next);
     // Wait for three rounds and the end of the job, which the aggregator records before the agencies learn of it.
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + SHORT_TIMEOUT;
     loop {
         let args = ["job", "checkpoints", "--evidence", whole.to_str().unwrap()];
         let said = federation.nodes[0].call(&args).ok();
@@ -222,7 +225,7 @@ fn a_node_whose_whole_directory_is_an_older_one_sees_it_in_the_certificate_and_r
     let back = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().len() == 5 && s["round"].as_u64() > Some(round + 3)
     };
-    federation.aggregator.wait_until(&job, "with isle again", SOON, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
     // The agency is in the newest sum when everything stops. A killed aggregator would keep the sum, but perhaps not
     // the ledger head.
     federation.aggregator.terminate();
@@ -236,12 +239,12 @@ fn a_node_whose_whole_directory_is_an_older_one_sees_it_in_the_certificate_and_r
     // The aggregator has seen a longer budget ledger. Even if the operator declares that nothing is missing, the
     // newest sum contradicts that.
     let isle = federation.node("isle");
-    isle.process().wait_for_log("has seen a budget ledger of this agency with", SOON);
+    isle.process().wait_for_log("has seen a budget ledger of this agency with", SHORT_TIMEOUT);
     isle.terminate();
     let head = isle.budget("_book")["head"].as_str().unwrap().to_owned();
     isle.call(&["budget", "recover", "--accept-head", &head]).ok();
     isle.serve();
-    isle.process().wait_for_log("restored from an older backup", SOON);
+    isle.process().wait_for_log("restored from an older backup", SHORT_TIMEOUT);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 5);
     assert_eq!(federation.node("isle").charges(), before, "something left");

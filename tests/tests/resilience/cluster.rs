@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tributary_control_plane::config::Config;
-use tributary_launcher::{Federation, Job, Postgres, State, Who, table};
+use tributary_launcher::{Federation, Job, Participant, Postgres, State, table};
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, expect_words};
 use tributary_tests::eventually;
@@ -19,12 +19,12 @@ const AGENCIES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const LONG: Duration = Duration::from_secs(120);
 
 /// A cluster of two aggregator processes. The nodes alternate in which one they try first.
-struct Scene {
+struct TestCluster {
     federation: Federation,
     root: TempDir,
 }
 
-impl Scene {
+impl TestCluster {
     fn begin() -> Option<Self> {
         let (postgres, root) = (Postgres::start().unwrap()?, tempfile::tempdir().unwrap());
         let (programs, at) = (binaries::folder(), (root.path(), &*root.path().join("logs")));
@@ -32,8 +32,8 @@ impl Scene {
         let file = root.path().join("toy.csv");
         fs::write(&file, table::table(1, 200)).unwrap();
         let set_up = |node: &tributary_launcher::Node| {
-            node.hurry()?;
-            node.allow(&["toy"], 3)?;
+            node.shorten_backoff()?;
+            node.write_permissive_policy(&["toy"], 3)?;
             node.add_dataset("toy", &file, &["--epsilon-limit", "20"])
         };
         federation.enrol_all(&AGENCIES, set_up).unwrap();
@@ -48,7 +48,7 @@ impl Scene {
     }
 
     /// Waits for some rounds more, or the end.
-    fn goes_on(&self, job: &str) {
+    fn wait_for_progress(&self, job: &str) {
         let before = self.federation.status(job).unwrap().round;
         eventually("the job goes on", LONG, || {
             std::thread::sleep(Duration::from_millis(200));
@@ -59,7 +59,7 @@ impl Scene {
         });
     }
 
-    fn owner(&self, job: &str) -> Who {
+    fn owner(&self, job: &str) -> Participant {
         self.federation.owner(job).unwrap().unwrap()
     }
 
@@ -91,9 +91,9 @@ impl Scene {
 
 #[test]
 fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
-    let Some(mut scene) = Scene::begin() else { return };
+    let Some(mut scene) = TestCluster::begin() else { return };
     let (left, right) = (scene.submit(&AGENCIES[..3], 900), scene.submit(&AGENCIES[3..], 900));
-    [&left, &right].into_iter().for_each(|job| scene.goes_on(job));
+    [&left, &right].into_iter().for_each(|job| scene.wait_for_progress(job));
     assert_ne!(scene.owner(&left), scene.owner(&right), "{}", scene.logs());
     let said = scene.federation.aggregator.call(&["status"]).unwrap();
     let names = scene.federation.cluster.as_ref().unwrap().names.clone();
@@ -101,8 +101,8 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
 
     // A job that shares agencies with both jobs takes turns with them, in one process.
     let both = scene.submit(&AGENCIES[1..5], 1);
-    scene.goes_on(&both);
-    scene.goes_on(&right);
+    scene.wait_for_progress(&both);
+    scene.wait_for_progress(&right);
     let owner = scene.owner(&left);
     assert_eq!(owner, scene.owner(&right));
     scene.verify(&both);
@@ -110,14 +110,14 @@ fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     assert!(!failed.contains("\"abort\""), "{failed}");
 
     scene.federation.freeze(owner, true).unwrap();
-    scene.goes_on(&left);
+    scene.wait_for_progress(&left);
     assert_ne!(scene.owner(&left), owner);
     // The process resumes in the middle of a round that has long ended, and writes nothing for it.
     scene.federation.freeze(owner, false).unwrap();
-    [&left, &right].into_iter().for_each(|job| scene.goes_on(job));
+    [&left, &right].into_iter().for_each(|job| scene.wait_for_progress(job));
     [&left, &right].into_iter().for_each(|job| scene.verify(job));
     scene.federation.aggregator.call(&["audit", "verify"]).unwrap();
-    scene.federation.nodes.iter().for_each(|node| drop(node.book().unwrap()));
+    scene.federation.nodes.iter().for_each(|node| drop(node.export_budget_ledger().unwrap()));
 
     // A process that does not match the others is rejected, and the error names the mismatch.
     let third = &scene.federation.aggregator;
@@ -131,9 +131,9 @@ fn a_job_outlives_its_process_and_a_while_without_the_database() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         return println!("skipped: waits for several leases to end; TRIBUTARY_ALL=1 runs it");
     }
-    let Some(mut scene) = Scene::begin() else { return };
+    let Some(mut scene) = TestCluster::begin() else { return };
     let job = scene.submit(&AGENCIES[..3], 900);
-    scene.goes_on(&job);
+    scene.wait_for_progress(&job);
     let postgres = &scene.federation.cluster.as_ref().unwrap().postgres;
     postgres.stop().unwrap();
     eventually("both leases have ended", LONG, || {
@@ -142,11 +142,11 @@ fn a_job_outlives_its_process_and_a_while_without_the_database() {
         let have = (1..=2).all(|n| log(n).unwrap().contains("takes no connections"));
         if have { Ok(()) } else { Err(scene.logs()) }
     });
-    postgres.go_on().unwrap();
-    scene.goes_on(&job);
+    postgres.resume().unwrap();
+    scene.wait_for_progress(&job);
     let owner = scene.owner(&job);
     scene.federation.kill(owner).unwrap();
-    scene.goes_on(&job);
+    scene.wait_for_progress(&job);
     assert_ne!(scene.owner(&job), owner);
     scene.verify(&job);
 

@@ -4,12 +4,12 @@
 
 use serde_json::Value;
 use tributary_launcher::Job;
-use tributary_tests::{Federation, Node, SOON, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 #[test]
 fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
-    let keys: Vec<_> = federation.nodes.iter().map(Node::ask_for_approval).collect();
+    let keys: Vec<_> = federation.nodes.iter().map(Node::require_approval).collect();
     for node in &federation.nodes {
         node.edit("policy.toml", |text| text.replace("per_job = 2", "per_job = 4"));
     }
@@ -19,13 +19,14 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
     let [one, other] = [(); 2].map(|()| aggregator.submit(&job));
     // Jobs submitted in the same second are ordered by hash.
     let hash = |job: &str| {
-        let status = aggregator.wait_until(job, "offered", SOON, |s| s["hash"].is_string());
+        let status =
+            aggregator.wait_until(job, "offered", SHORT_TIMEOUT, |s| s["hash"].is_string());
         (status["submitted_at"].to_string(), status["hash"].as_str().unwrap().to_owned())
     };
     let (older, younger) = if hash(&one) < hash(&other) { (one, other) } else { (other, one) };
     let approve = |agency: usize, job: &str| {
         let (node, hash) = (&nodes[agency], hash(job).1);
-        eventually("the request is there", SOON, || {
+        eventually("the request is there", SHORT_TIMEOUT, || {
             let all = node.call(&["requests", "list", "--json"]).ok();
             if all.contains(&hash) { Ok(()) } else { Err(all) }
         });
@@ -33,7 +34,7 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
     };
     let waits_for = |job: &str, agencies: &[&str]| {
         let expected = serde_json::json!({"code": "not-accepted", "agencies": agencies});
-        aggregator.wait_until(job, "accepted by the others", SOON, |s: &Value| {
+        aggregator.wait_until(job, "accepted by the others", SHORT_TIMEOUT, |s: &Value| {
             s["pause_reason"] == expected
         });
     };
@@ -48,7 +49,8 @@ fn the_older_job_runs_and_the_younger_one_releases_its_reservations() {
 
     aggregator.wait_until_done(&older);
     assert!(aggregator.wait_until_failed(&younger).contains("budget-spent"));
-    let kinds: Vec<String> = nodes[1].book().into_iter().map(|entry| entry.kind).collect();
+    let kinds: Vec<String> =
+        nodes[1].ledger_entries().into_iter().map(|entry| entry.kind).collect();
     assert_eq!(kinds[1..4], ["budget-granted", "budget-released", "budget-granted"]);
     nodes[1].call(&["budget", "verify"]).ok();
     assert!(nodes[1].audit().iter().any(|entry| entry.body.to_string().contains("gives way")));

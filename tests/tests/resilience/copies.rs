@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use tributary_tests::{Federation, Node, SOON, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 /// The log message of a node that has stopped reconnecting.
 const AWAY: &str = "no session until this node's operator acts";
@@ -19,7 +19,7 @@ fn copy_folder(from: &Path, to: &Path) {
 
 fn wait_until_healthy(node: &mut Node) {
     node.wait_for_session();
-    eventually(&format!("{} is connected", node.agency()), SOON, || {
+    eventually(&format!("{} is connected", node.agency()), SHORT_TIMEOUT, || {
         let health = node.call(&["health"]);
         if health.code == Some(0) { Ok(()) } else { Err(health.stderr) }
     });
@@ -44,8 +44,8 @@ fn the_older_of_two_copies_stays_away_until_what_the_newer_one_has_spent_counts_
     copy.serve();
     copy.wait_for_session();
     let isle = federation.node("isle");
-    isle.process().wait_for_log("two copies of the data directory of isle run", SOON);
-    isle.process().wait_for_log("which continues", SOON);
+    isle.process().wait_for_log("two copies of the data directory of isle run", SHORT_TIMEOUT);
+    isle.process().wait_for_log("which continues", SHORT_TIMEOUT);
 
     let next = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&next);
@@ -60,10 +60,10 @@ fn the_older_of_two_copies_stays_away_until_what_the_newer_one_has_spent_counts_
 
     // After the newer copy stops, the older one does not take over, even after a restart.
     let isle = federation.node("isle");
-    isle.process().wait_for_log(AWAY, SOON);
+    isle.process().wait_for_log(AWAY, SHORT_TIMEOUT);
     isle.terminate();
     isle.serve();
-    isle.process().wait_for_log(AWAY, SOON);
+    isle.process().wait_for_log(AWAY, SHORT_TIMEOUT);
     isle.call(&["health"]).refused(&["budget absorb"]);
     let (file, spent) = (moved.join("new.jsonl"), copy.budget("toy")["spent"].as_f64().unwrap());
     fs::write(&file, copy.call(&["budget", "export"]).ok()).unwrap();
@@ -93,9 +93,11 @@ fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
         copy_folder(&older, &below.join("isle"));
         let mut copy = Node::new("isle", &below);
         copy.serve();
-        copy.process().wait_for_log(AWAY, SOON);
+        copy.process().wait_for_log(AWAY, SHORT_TIMEOUT);
         let log = copy.process().log();
-        assert!(!log.contains("connection was closed") && log.contains("unwanted copy permanently."));
+        assert!(
+            !log.contains("connection was closed") && log.contains("unwanted copy permanently.")
+        );
         copy.terminate();
     }
     isle.terminate();
@@ -106,7 +108,7 @@ fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
     fs::remove_dir_all(&dir).unwrap();
     copy_folder(&older, &dir);
     isle.serve();
-    isle.process().wait_for_log("has seen a budget ledger of this agency with", SOON);
+    isle.process().wait_for_log("has seen a budget ledger of this agency with", SHORT_TIMEOUT);
     isle.call(&["status"]).refused(&["an older state was restored"]);
     isle.terminate();
     isle.call(&["budget", "recover", "--export", book.to_str().unwrap()]).ok();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tributary_job::AttemptKind;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
-use tributary_tests::{Federation, SOON};
+use tributary_tests::{Federation, SHORT_TIMEOUT};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
@@ -31,13 +31,13 @@ fn a_lost_agency_is_named_and_takes_part_again() {
         assert!(named || lost.iter().any(|(r, _)| *r == round + 1), "{round}: {lost:?}");
         federation.node("west").serve();
         let back = |s: &serde_json::Value| names(&s["survivors_last"]).contains("west");
-        federation.aggregator.wait_until(&job, "with west again", SOON, back);
+        federation.aggregator.wait_until(&job, "with west again", SHORT_TIMEOUT, back);
         if named {
             break;
         }
     }
     assert!(named, "the record names it in no round that it had begun");
-    federation.aggregator.cut_short(&job);
+    federation.aggregator.cancel_after_progress(&job);
 
     let evidence = federation.evidence(&job);
     let last = evidence.rounds.last().unwrap();
@@ -87,7 +87,7 @@ fn a_round_that_a_crash_interrupts_stays_empty_and_is_paid_for_once() {
     federation.aggregator.serve();
     federation.node("south").serve();
     federation.aggregator.wait_for_round(&job, u64::from(round) + 3);
-    federation.aggregator.cut_short(&job);
+    federation.aggregator.cancel_after_progress(&job);
 
     let evidence = federation.evidence(&job);
     let empty = evidence.rounds.iter().filter(|entry| entry.attempt_kind == AttemptKind::Empty);

@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
-use tributary_tests::lossy::{LossyLine, ProxyRule};
-use tributary_tests::{Federation, Node, SOON};
+use tributary_tests::lossy::{LossyRelay, ProxyRule};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 /// Creates a federation in which the given agencies connect through their own relays.
-fn behind_lines(agencies: &[&str]) -> (Federation, Vec<LossyLine>) {
+fn behind_lines(agencies: &[&str]) -> (Federation, Vec<LossyRelay>) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let url = federation.aggregator.url();
     let to = federation.aggregator.address();
-    let lines: Vec<_> = agencies.iter().map(|_| LossyLine::to(to)).collect();
+    let lines: Vec<_> = agencies.iter().map(|_| LossyRelay::to(to)).collect();
     for (agency, line) in agencies.iter().zip(&lines) {
         let through = line.url();
         federation.node(agency).edit("node.toml", |t| t.replace(&url, &through));
@@ -96,14 +96,14 @@ fn a_line_that_is_dead_and_looks_alive_holds_nobody_up_for_long() {
     let named = |s: &serde_json::Value| {
         !s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "without isle", SOON, named);
+    federation.aggregator.wait_until(&job, "without isle", SHORT_TIMEOUT, named);
     // Restore the link by closing the old connection, as a firewall restart would.
     lines[0].cut();
     lines[0].silence(false);
     let back = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "with isle again", SOON, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
     let evidence = federation.evidence(&job);
@@ -115,13 +115,13 @@ fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
     let mut federation = Federation::enrolled(&AGENCIES);
     // user:pass
     let rule = ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) };
-    let proxy = LossyLine::proxy(rule);
+    let proxy = LossyRelay::proxy(rule);
     let at = proxy.address();
     let configured = |user: &str| format!("proxy = \"http://{user}@{at}\"\ndrain_seconds");
     let isle = federation.node("isle");
     isle.edit("node.toml", |t| t.replace("drain_seconds", &configured("user:wrong")));
     isle.serve();
-    isle.process().wait_for_log("does not accept this user or password (407)", SOON);
+    isle.process().wait_for_log("does not accept this user or password (407)", SHORT_TIMEOUT);
     let log = isle.process().log();
     assert!(log.contains("HTTPS_PROXY and NO_PROXY") && !log.contains("wrong"), "{log}");
     assert_eq!(isle.terminate(), Some(0));
@@ -130,7 +130,7 @@ fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
     let job = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&job);
     assert_eq!(federation.evidence(&job).rounds_without("isle"), []);
-    let asked = proxy.asked();
+    let asked = proxy.proxy_requests();
     let wanted = format!("CONNECT {} HTTP/1.1", federation.aggregator.address());
     assert!(asked.len() >= 2 && asked.iter().all(|line| *line == wanted), "{asked:?}");
     assert_eq!(proxy.connections(), 1, "with the right password only");
@@ -139,14 +139,14 @@ fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
 #[test]
 fn people_and_renewals_take_the_proxy_that_the_environment_names() {
     let federation = Federation::enrolled(&["north"]);
-    let proxy = LossyLine::proxy(ProxyRule { authorization: None });
+    let proxy = LossyRelay::proxy(ProxyRule { authorization: None });
     let run = |command: &mut Command, variable: &str, spared: &str| {
         for name in ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy"] {
             command.env_remove(name);
         }
         command.env(variable, format!("http://{}", proxy.address())).env("NO_PROXY", spared);
         call(command).ok();
-        proxy.asked().len()
+        proxy.proxy_requests().len()
     };
     let north = &federation.nodes[0];
     assert_eq!(run(&mut north.command(&["renew"]), "HTTPS_PROXY", ""), 1);

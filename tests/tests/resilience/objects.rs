@@ -101,7 +101,7 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
     let lost = object(aggregator.dir(), &sum);
     fs::remove_file(&lost).unwrap();
     aggregator.serve();
-    aggregator.wait_until(&damaged, "marked", tributary_tests::SOON, |status| {
+    aggregator.wait_until(&damaged, "marked", tributary_tests::SHORT_TIMEOUT, |status| {
         status["lost_objects"][0] == "sum of round 1"
     });
     expect_words("status", &run(aggregator, "status").ok(), &[&format!("{damaged} has 1 lost")]);
@@ -186,7 +186,8 @@ fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() 
     };
     let before = lineages(aggregator);
 
-    run(aggregator, &format!("job archive {first} --out @/archive")).refused(&["starting point of", &next]);
+    run(aggregator, &format!("job archive {first} --out @/archive"))
+        .refused(&["starting point of", &next]);
     for (options, said) in
         [("30", "0 jobs archived"), ("0 --dry-run", "2 jobs would be"), ("0", "2 jobs archived")]
     {

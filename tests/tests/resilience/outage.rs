@@ -25,8 +25,8 @@ fn every_process_gives_the_same_reason_and_status_fails() {
         Federation::cluster(&binaries::folder(), at, postgres, (2, &settings)).unwrap();
     fs::write(&records, table::table(1, 200)).unwrap();
     let set_up = |node: &Node| {
-        node.hurry()?;
-        node.allow(&["toy"], 3)?;
+        node.shorten_backoff()?;
+        node.write_permissive_policy(&["toy"], 3)?;
         node.add_dataset("toy", &records, &["--epsilon-limit", "20"])
     };
     federation.enrol_all(&AGENCIES, set_up).unwrap();

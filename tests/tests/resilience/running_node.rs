@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
-use tributary_tests::lossy::{LossyLine, ProxyRule};
+use tributary_tests::lossy::{LossyRelay, ProxyRule};
 use tributary_tests::table::table;
-use tributary_tests::{Federation, Job, SOON, eventually};
+use tributary_tests::{Federation, Job, SHORT_TIMEOUT, eventually};
 
 const CARD: &str = "title = \"Visits of the new year\"\ndescription = \"Visits of patients\"\n\
                     contact = { name = \"Office\", email = \"data@isle.example\" }\n\
@@ -48,7 +48,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
     let mute = TcpListener::bind("127.0.0.1:0").unwrap();
     // Add latency, so that the job runs long enough.
-    let line = LossyLine::to(federation.aggregator.address());
+    let line = LossyRelay::to(federation.aggregator.address());
     line.delay(Duration::from_millis(20));
     point_at(&mut federation, [format!("https://{}", mute.local_addr().unwrap()), line.url()]);
     federation.serve_nodes();
@@ -56,7 +56,7 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     federation.aggregator.wait_for_round(&job, 1);
     add_data(&mut federation);
     assert_eq!(federation.aggregator.status(&job)["state"], "training");
-    federation.aggregator.cut_short(&job);
+    federation.aggregator.cancel_after_progress(&job);
 
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds_without("isle"), []);
@@ -88,11 +88,11 @@ fn a_job_goes_on_at_the_second_address_when_the_first_falls_silent() {
         return;
     }
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
-    let lines = [(); 2].map(|()| LossyLine::to(federation.aggregator.address()));
+    let lines = [(); 2].map(|()| LossyRelay::to(federation.aggregator.address()));
     lines.iter().for_each(|line| line.delay(Duration::from_millis(10)));
     lines[1].silence(true);
     point_at(&mut federation, [lines[0].url(), lines[1].url()]);
-    let proxy = LossyLine::proxy(ProxyRule { authorization: None });
+    let proxy = LossyRelay::proxy(ProxyRule { authorization: None });
     let through = format!("proxy = \"http://{}\"\ndrain_seconds", proxy.address());
     federation.node("isle").edit("node.toml", |text| text.replace("drain_seconds", &through));
     federation.serve_nodes();
@@ -101,17 +101,20 @@ fn a_job_goes_on_at_the_second_address_when_the_first_falls_silent() {
     lines[1].silence(false);
     lines[0].silence(true);
     let since = Instant::now();
-    federation.node("isle").process().wait_for_log("no sign of life for 12s", SOON);
+    federation.node("isle").process().wait_for_log("no sign of life for 12s", SHORT_TIMEOUT);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 1);
     eprintln!("the next round was certified after {:?}", since.elapsed());
-    assert_eq!(proxy.asked().last(), Some(&format!("CONNECT {} HTTP/1.1", lines[1].address())));
+    assert_eq!(
+        proxy.proxy_requests().last(),
+        Some(&format!("CONNECT {} HTTP/1.1", lines[1].address()))
+    );
 }
 
 #[test]
 fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
-    let line = LossyLine::to(federation.aggregator.address());
+    let line = LossyRelay::to(federation.aggregator.address());
     line.delay(Duration::from_millis(10));
     point_at(&mut federation, [line.url(), line.url()]);
     federation.serve_nodes();
@@ -128,7 +131,7 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
     isle.call(&["job", "abandon"]).refused(&["name the one", "job one", "job other"]);
     isle.serve();
     for job in &jobs {
-        federation.aggregator.cut_short(job);
+        federation.aggregator.cancel_after_progress(job);
         let rounds = federation.evidence(job).rounds.len();
         assert!(rounds >= 5, "{rounds}");
     }
@@ -138,7 +141,7 @@ fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
 /// Does what the guide says, and waits until the catalogue has the new card.
 fn add_data(federation: &mut Federation) {
     follow_guide(federation);
-    eventually("the card is in the catalogue", SOON, || {
+    eventually("the card is in the catalogue", SHORT_TIMEOUT, || {
         let found = federation.aggregator.call(&["catalogue", "search", "visits"]).ok();
         if found.contains("Visits of the new year") { Ok(()) } else { Err(found) }
     });

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tributary_launcher::{Postgres, S3, free_address};
-use tributary_tests::{Aggregator, Federation, SOON};
+use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT};
 
 const PASSWORD: &str = "not-for-any-log";
 
@@ -39,9 +39,9 @@ fn as_in_the_guide(postgres: &Postgres, dir: &Path) -> String {
     ] {
         let file = postgres.path("data").join(file);
         tributary_files::save(&file, text.as_bytes(), true).unwrap();
-        Postgres::hand_over(&file).unwrap();
+        Postgres::chown_to_server_user(&file).unwrap();
     }
-    postgres.go_on().unwrap();
+    postgres.resume().unwrap();
     tributary_files::save(&dir.join("postgres-password"), PASSWORD.as_bytes(), true).unwrap();
     fs::write(dir.join("postgres-ca.pem"), made.cert.pem()).unwrap();
     fences("toml")[0].replace("db.example.gov", &format!("127.0.0.1:{port}"))
@@ -95,7 +95,7 @@ fn put_away(dir: &Path) {
 }
 
 /// Waits for two more rounds.
-fn goes_on(aggregator: &Aggregator, job: &str) {
+fn wait_for_progress(aggregator: &Aggregator, job: &str) {
     aggregator.wait_for_round(job, aggregator.status(job)["round"].as_u64().unwrap() + 2);
 }
 
@@ -135,12 +135,12 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     });
     // Objects that were changed are not used, and the job waits for them.
     let aggregator = &mut federation.aggregator;
-    aggregator.process().wait_for_log("was changed: its SHA-256 is not its name", SOON);
+    aggregator.process().wait_for_log("was changed: its SHA-256 is not its name", SHORT_TIMEOUT);
     let backup = format!("{}/backup.tar", root.display());
     aggregator.call(&["store", "check"]).refused(&["objects are lost", "Restore them"]);
     assert_eq!(aggregator.status(&job)["state"], "training");
     spoil(|bytes| bytes.truncate(bytes.len() - 1));
-    goes_on(aggregator, &job);
+    wait_for_progress(aggregator, &job);
     let status = aggregator.call(&["status"]).ok();
     assert!(
         status.contains("PostgreSQL database tributary") && status.contains("objects"),
@@ -148,18 +148,18 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     );
 
     postgres.stop().unwrap();
-    aggregator.process().wait_for_log("PostgreSQL database tributary", SOON);
+    aggregator.process().wait_for_log("PostgreSQL database tributary", SHORT_TIMEOUT);
     aggregator
         .call(&["check-config"])
         .refused(&["PostgreSQL database tributary", "Start its server"]);
-    postgres.go_on().unwrap();
-    goes_on(aggregator, &job);
+    postgres.resume().unwrap();
+    wait_for_progress(aggregator, &job);
     aggregator.call(&["backup", "create", "--out", &backup]).ok();
     assert!(evidence(&federation, &first) == before);
     refuses_strangers(&federation, &on_server);
 
     move_state(&mut federation.aggregator, &in_file, |_| {});
-    federation.aggregator.cut_short(&job);
+    federation.aggregator.cancel_after_progress(&job);
     federation.evidence(&job);
     assert!(evidence(&federation, &first) == before);
     federation.aggregator.call(&["audit", "verify"]).ok();
@@ -237,7 +237,10 @@ fn a_job_trains_with_its_models_in_a_bucket() {
     let out = format!("{}/again", federation.root().display());
     let export = ["job", "export", &job, "--out", &out];
     federation.aggregator.call(&export).refused(&["try again later"]);
-    federation.aggregator.process().wait_for_log("object store s3://tributary/federation", SOON);
+    federation
+        .aggregator
+        .process()
+        .wait_for_log("object store s3://tributary/federation", SHORT_TIMEOUT);
 }
 
 #[test]

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use tributary_launcher::running_below;
-use tributary_model_files::export::read_described;
+use tributary_launcher::processes_mentioning;
+use tributary_model_files::export::read_with_description;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
-use tributary_tests::{Evidence, Process, SOON};
+use tributary_tests::{Evidence, Process, SHORT_TIMEOUT};
 
 /// Enough rounds for a node to be killed, drop out and rejoin.
 const ROUNDS: u64 = 60;
@@ -44,7 +44,7 @@ fn the_demo_shows_what_it_promises() {
     assert!(said.contains("rounds went on without it, it is in the last one"), "{said}");
     assert!(said.contains("the main job's bar does not apply"), "{said}");
 
-    assert_eq!(running_below(&out), Vec::<String>::new(), "left running");
+    assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "left running");
     assert!(!out.join("nodes").exists(), "keys and databases are removed");
 
     let text = fs::read_to_string(out.join("summary.json")).unwrap();
@@ -60,7 +60,7 @@ fn the_demo_shows_what_it_promises() {
     let lost: BTreeSet<_> =
         AGENCIES.iter().filter(|a| !evidence.rounds_without(a).is_empty()).collect();
     assert_eq!(lost.len(), 1, "one node was killed: {lost:?}");
-    let (_, parameters) = read_described(&out.join("model.safetensors")).unwrap();
+    let (_, parameters) = read_with_description(&out.join("model.safetensors")).unwrap();
     assert_eq!(parameters, evidence.state.parameters);
     let statement = fs::read_to_string(out.join("privacy-statement.json")).unwrap();
     assert!(serde_json::from_str::<Value>(&statement).unwrap().is_object());
@@ -94,8 +94,8 @@ fn the_quick_demo_ends_in_a_federation_to_click_through() {
     demo.wait_for_log("data steward  http://127.0.0.1:", LIMIT);
     assert!(out.join("report.html").is_file() && out.join("portal").is_dir());
     demo.signal(Signal::SIGINT).unwrap();
-    assert_eq!(demo.wait(SOON).unwrap().code(), Some(0), "{}", demo.log());
-    assert_eq!(running_below(&out), Vec::<String>::new(), "left running");
+    assert_eq!(demo.wait(SHORT_TIMEOUT).unwrap().code(), Some(0), "{}", demo.log());
+    assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "left running");
     assert!(!out.join("portal").exists(), "keys and databases are removed");
 }
 

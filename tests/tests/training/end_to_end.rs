@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use tributary_model_files::export::read_described;
+use tributary_model_files::export::read_with_description;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::call;
 use tributary_tests::{Federation, Node};
@@ -41,7 +41,7 @@ fn five_agencies_train_one_model_and_everything_about_it_can_be_checked() {
     let out = federation.root().join("model.safetensors");
     let text = out.to_str().unwrap();
     federation.aggregator.call(&["model", "export", &job, "--out", text]).ok();
-    let (description, parameters) = read_described(&out).unwrap();
+    let (description, parameters) = read_with_description(&out).unwrap();
     assert_eq!(description.job, Some(evidence.job.hash().to_string()));
     assert_eq!(description.data, evidence.job.spec().data);
     assert_eq!(parameters, evidence.state.parameters);
@@ -69,7 +69,7 @@ fn spent(node: &Node, planned: f64) -> String {
     let charges: Vec<_> = node.charges().into_iter().map(|(_, r, a)| (r, a)).collect();
     let expected: Vec<(u64, u64)> = (0..=u64::from(ROUNDS)).map(|round| (round, 0)).collect();
     assert_eq!(charges, expected, "{}: one charge a round", node.agency());
-    let kinds: Vec<_> = node.book().into_iter().map(|e| e.kind).collect();
+    let kinds: Vec<_> = node.ledger_entries().into_iter().map(|e| e.kind).collect();
     assert_eq!(kinds.first().map(String::as_str), Some("budget-registered"));
     assert_eq!(kinds.get(1).map(String::as_str), Some("budget-granted"), "granted first");
     assert_eq!(kinds.last().map(String::as_str), Some("budget-closed"), "the rest is given back");

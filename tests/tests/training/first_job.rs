@@ -6,9 +6,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use tributary_tests::call::expect_words;
-use tributary_tests::{Federation, Node, SOON, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
-use crate::identity::help::{elsewhere, person};
+use crate::identity::help::{call_with_identity, person};
 
 /// The dataset card of the table that every test node has.
 pub(super) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For a test.\"\n\
@@ -30,7 +30,7 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
     federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
     let ada = person(&federation.aggregator, federation.root(), "researcher", "ada");
     let card = federation.root().join("card.toml");
-    let new = |more: &[&str]| elsewhere(&ada, &[&["job", "new"][..], more].concat());
+    let new = |more: &[&str]| call_with_identity(&ada, &[&["job", "new"][..], more].concat());
 
     // Without dataset cards, the error names each agency and what it lacks. An unknown dataset is reported too.
     new(&["toy", "--target", "y"]).refused(&["a job needs 3", "north: it publishes no card"]);
@@ -39,7 +39,7 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
     let whole = format!("{CARD}{TARGET}");
     federation.nodes.iter().take(3).for_each(|node| publish(node, &card, &whole));
     publish(federation.node("west"), &card, CARD);
-    let text = eventually("a job of three agencies", SOON, || {
+    let text = eventually("a job of three agencies", SHORT_TIMEOUT, || {
         let made = new(&["toy", "--target", "Y", "--epsilon", "1"]);
         let is_whole = made.code == Some(0) && made.stderr.contains("without west: its card does");
         if is_whole { Ok(made.stdout) } else { Err(made.stderr) }
@@ -51,14 +51,15 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
 
     let job = federation.root().join("first.toml");
     fs::write(&job, text).unwrap();
-    let submitted = elsewhere(&ada, &["job", "submit", "--rounds", "4", job.to_str().unwrap()]);
+    let submitted =
+        call_with_identity(&ada, &["job", "submit", "--rounds", "4", job.to_str().unwrap()]);
     federation.aggregator.wait_until_done(&submitted.last_line());
 }
 
 #[test]
 fn bounds_from_a_table_are_named_to_the_author_the_steward_and_on_the_card() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
-    let key = federation.node("south").ask_for_approval();
+    let key = federation.node("south").require_approval();
     federation.serve_nodes();
     let (file, unmarked) = (federation.root().join("marked.toml"), federation.job(2).to_toml());
     fs::write(&file, format!("{unmarked}\n[data]\nbounds_from = \"table\"\n")).unwrap();

@@ -6,12 +6,12 @@
 use std::time::{Duration, Instant};
 
 use tributary_tests::Federation;
-use tributary_tests::lossy::LossyLine;
+use tributary_tests::lossy::LossyRelay;
 
 const AGENCIES: [&str; 10] = ["a0", "a1", "a2", "a3", "a4", "a5", "a6", "a7", "a8", "a9"];
 
 /// Duration of the measurement, during which the status is not polled.
-const WATCHED: Duration = Duration::from_secs(5);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(5);
 
 /// Returns the round time in milliseconds: the wall-clock mean, and the median from the job log, which excludes the
 /// aggregator's writes.
@@ -19,7 +19,7 @@ fn measure(round_trip: Option<Duration>) -> (f64, u64) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let (url, to) = (federation.aggregator.url(), federation.aggregator.address());
     let _line = round_trip.map(|round_trip| {
-        let line = LossyLine::to(to);
+        let line = LossyRelay::to(to);
         line.delay(round_trip / 2);
         for node in &federation.nodes {
             node.edit("node.toml", |text| text.replace(&url, &line.url()));
@@ -34,7 +34,7 @@ fn measure(round_trip: Option<Duration>) -> (f64, u64) {
     federation.aggregator.wait_for_round(&job, 2);
     let look = || (federation.aggregator.status(&job)["round"].as_f64().unwrap(), Instant::now());
     let (first, begun) = look();
-    std::thread::sleep(WATCHED);
+    std::thread::sleep(MEASUREMENT_TIME);
     let (last, ended) = look();
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);

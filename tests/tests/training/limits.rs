@@ -4,10 +4,10 @@
 
 use std::fs;
 
-use tributary_tests::{Federation, SOON, eventually};
+use tributary_tests::{Federation, SHORT_TIMEOUT, eventually};
 
 use super::first_job::{CARD, TARGET, publish};
-use crate::identity::help::{elsewhere, person};
+use crate::identity::help::{call_with_identity, person};
 
 const POLICY: &str = r#"
 datasets = ["toy"]
@@ -31,14 +31,14 @@ const STUDY: &str =
 fn a_drafted_job_is_accepted_and_another_hears_all_refusals_at_once() {
     let federation = Federation::start(&["north", "east", "south"]);
     let ada = person(&federation.aggregator, federation.root(), "researcher", "ada");
-    let run = |line: &str| elsewhere(&ada, &line.split(' ').collect::<Vec<_>>());
+    let run = |line: &str| call_with_identity(&ada, &line.split(' ').collect::<Vec<_>>());
     let with_file = |command: &str, text: &str| {
         let file = federation.root().join("input.toml");
         fs::write(&file, text).unwrap();
-        elsewhere(&ada, &command.split(' ').chain(file.to_str()).collect::<Vec<_>>())
+        call_with_identity(&ada, &command.split(' ').chain(file.to_str()).collect::<Vec<_>>())
     };
     let wait_for = |line: &str, check: &dyn Fn(&str) -> bool| {
-        eventually(line, SOON, || {
+        eventually(line, SHORT_TIMEOUT, || {
             let said = run(line).stdout;
             if check(&said) { Ok(()) } else { Err(said) }
         });
@@ -66,7 +66,7 @@ fn a_drafted_job_is_accepted_and_another_hears_all_refusals_at_once() {
         "max_epsilon_per_job",
         "allows epsilon 1,",
     ]);
-    elsewhere(&ada, &["query", "SELECT COUNT(*) FROM toy"])
+    call_with_identity(&ada, &["query", "SELECT COUNT(*) FROM toy"])
         .refused(&["would refuse: operation query is not allowed"]);
     assert_eq!(run("job list --json").ok().trim(), "[]");
 

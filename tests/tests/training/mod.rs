@@ -1,9 +1,9 @@
 //! Training jobs with real daemons.
 
+mod continuation;
 mod demo;
 mod end_to_end;
 mod first_job;
-mod going_on;
 mod latency;
 mod limits;
 mod queue;

@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde_json::Value;
 use tributary_ledger::Entry;
 use tributary_tests::call::expect_words;
-use tributary_tests::{Aggregator, Federation, Job, SOON};
+use tributary_tests::{Aggregator, Federation, Job, SHORT_TIMEOUT};
 
 #[test]
 fn another_program_on_the_port_is_no_service_and_who_runs_is_said() {
@@ -30,7 +30,11 @@ fn another_program_on_the_port_is_no_service_and_who_runs_is_said() {
     aggregator.serve();
     let process = format!("as process {}", aggregator.process().id());
     let said = aggregator.call(&["status"]).ok();
-    expect_words("status", &said, &["serving", &process, "0 agencies connected", "no job is running"]);
+    expect_words(
+        "status",
+        &said,
+        &["serving", &process, "0 agencies connected", "no job is running"],
+    );
     // `check-config` accepts that the service holds its own port. A second service on the same directory is rejected.
     aggregator.call(&["check-config"]).ok();
     aggregator.call(&["serve"]).refused(&[&port]);
@@ -60,7 +64,7 @@ fn jobs_wait_with_a_reason_in_the_order_that_people_give_them() {
     let [held, second, urgent] = ["held", "second", "urgent"].map(|name| submit(aggregator, name));
     let missing = "not connected: north, east, south";
     let says = |status: &Value| status["reason"].as_str().unwrap().contains(missing);
-    let status = aggregator.wait_until(&second, "waiting with a reason", SOON, says);
+    let status = aggregator.wait_until(&second, "waiting with a reason", SHORT_TIMEOUT, says);
     assert_eq!(status["before"], serde_json::json!([held]));
     aggregator.call(&["job", "hold", &held]).ok();
     aggregator.call(&["job", "first", &urgent]).ok();
@@ -77,7 +81,7 @@ fn jobs_wait_with_a_reason_in_the_order_that_people_give_them() {
     aggregator.wait_until_done(&second);
     assert_eq!(begun(aggregator), [urgent.as_str(), &second]);
     assert_eq!(aggregator.status(&held)["state"], "waiting");
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + SHORT_TIMEOUT;
     while !aggregator.call(&["status"]).ok().contains("3 agencies connected") {
         assert!(Instant::now() < deadline, "nobody is connected");
     }

@@ -6,8 +6,8 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use tributary_launcher::{Federation, Job, Node, Who, edit, table};
-use tributary_tests::lossy::LossyLine;
+use tributary_launcher::{Federation, Job, Node, Participant, edit_config, table};
+use tributary_tests::lossy::LossyRelay;
 use tributary_tests::{binaries, eventually, memory, processor_time};
 
 const JOBS: usize = 10;
@@ -17,29 +17,30 @@ const AGENCIES: usize = 10;
 const ROUND_TRIP: Duration = Duration::from_millis(200);
 
 /// Duration of the measurement, during which the status is not polled.
-const WATCHED: Duration = Duration::from_secs(15);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(15);
 
 #[test]
 #[ignore = "a measurement, for an idle machine"]
 fn many_jobs() {
     let folder = tempfile::tempdir().unwrap();
     let (root, programs) = (folder.path(), binaries::folder());
-    let mut federation = Federation::begin(&programs, root, root, "reference", &[]).unwrap();
-    let (url, line) = (federation.aggregator.url(), LossyLine::to(federation.aggregator.address()));
+    let mut federation = Federation::launch(&programs, root, root, "reference", &[]).unwrap();
+    let (url, line) =
+        (federation.aggregator.url(), LossyRelay::to(federation.aggregator.address()));
     line.delay(ROUND_TRIP / 2);
     let file = root.join("toy.csv");
     fs::write(&file, table::table(1, 300)).unwrap();
     let set_up = |node: &Node| {
-        edit(&node.dir().join("node.toml"), &[(&url, &line.url())])?;
-        node.allow(&["toy"], 3)?;
+        edit_config(&node.dir().join("node.toml"), &[(&url, &line.url())])?;
+        node.write_permissive_policy(&["toy"], 3)?;
         node.add_dataset("toy", &file, &[])
     };
     let names: Vec<String> = (0..JOBS * AGENCIES).map(|i| format!("a{i}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     names.chunks(AGENCIES).for_each(|some| federation.enrol_all(some, set_up).unwrap());
-    (0..names.len()).for_each(|node| federation.start(Who::Node(node)).unwrap());
+    (0..names.len()).for_each(|node| federation.start(Participant::Node(node)).unwrap());
 
-    let process = federation.id(Who::Aggregator).unwrap().to_string();
+    let process = federation.id(Participant::Aggregator).unwrap().to_string();
     let look = |running: bool| {
         let status = federation.aggregator.json(&["status"]).unwrap();
         let rounds =
@@ -62,7 +63,7 @@ fn many_jobs() {
             std::thread::sleep(Duration::from_secs(1));
             look(false)
         });
-        std::thread::sleep(WATCHED);
+        std::thread::sleep(MEASUREMENT_TIME);
         let last = look(true).unwrap();
         let (rounds, megabytes) =
             (last.0 - first.0, memory(&process, "VmRSS:").unwrap() / 1_000_000);

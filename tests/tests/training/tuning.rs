@@ -18,7 +18,7 @@ use tributary_tests::call::{call, call_within};
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
 /// Sample reports of strikes that did and did not affect a flight.
-const SAID: [[&str; 4]; 2] = [
+const REPORTS: [[&str; 4]; 2] = [
     [
         "no damage was found",
         "the bird was seen late, nothing happened",
@@ -37,7 +37,7 @@ fn texts(seed: usize) -> String {
     let mut table = "text,y\n".to_owned();
     for i in 0..200 {
         let (label, said) = (i % 2, (i / 2 + seed) % 4);
-        writeln!(table, "\"flight {}{i}: {}\",{label}", seed + 1, SAID[label][said]).unwrap();
+        writeln!(table, "\"flight {}{i}: {}\",{label}", seed + 1, REPORTS[label][said]).unwrap();
     }
     table
 }
@@ -74,8 +74,8 @@ fn resolved(root: &Path, job: &str, base: &str) -> Option<(String, PathBuf)> {
 
 /// Has the agencies train. Each steward reads the request and approves it before
 /// the base is there, so the job waits until the last agency has fetched it.
-fn train(federation: &mut Federation, job: &str, folder: &Path, told: &str) -> String {
-    train_on(federation, (job, texts), folder, told).0
+fn train(federation: &mut Federation, job: &str, folder: &Path, expected: &str) -> String {
+    train_on(federation, (job, texts), folder, expected).0
 }
 
 /// As [`train`], on each agency's `table`. Returns the job's number and its hash.
@@ -83,7 +83,7 @@ fn train_on(
     federation: &mut Federation,
     (job, table): (&str, fn(usize) -> String),
     folder: &Path,
-    told: &str,
+    expected: &str,
 ) -> (String, String) {
     let mut keys = Vec::new();
     for (seed, node) in federation.nodes.iter().enumerate() {
@@ -95,7 +95,7 @@ fn train_on(
         };
         node.edit("policy.toml", |t| t.replace("\"trees\"]", families));
         node.add_dataset("texts", &table(seed), &[]);
-        keys.push(node.ask_for_approval());
+        keys.push(node.require_approval());
     }
     federation.serve_nodes();
     let job = federation.aggregator.try_submit(job).last_line();
@@ -103,7 +103,7 @@ fn train_on(
     for (node, key) in federation.nodes.iter().zip(&keys) {
         hash = node.wait_for_request();
         let page = node.call(&["requests", "show", &hash]).ok();
-        assert!(page.contains(told), "{page}");
+        assert!(page.contains(expected), "{page}");
         let key = key.to_str().unwrap();
         node.call(&["requests", "approve", &hash, "--key", key, "--expires", "1d"]).ok();
     }
@@ -184,7 +184,7 @@ fn conversations(seed: usize) -> String {
     for i in 0..200 {
         let messages = serde_json::json!([
             {"role": "user", "content": format!("What happened on flight {seed}{i}?")},
-            {"role": "assistant", "content": SAID[i % 2][(i / 2 + seed) % 4]},
+            {"role": "assistant", "content": REPORTS[i % 2][(i / 2 + seed) % 4]},
         ]);
         writeln!(table, "\"{}\"", messages.to_string().replace('"', "\"\"")).unwrap();
     }

@@ -5,7 +5,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::{env, fs};
 
-use tributary_tests::{Federation, Process, SOON, eventually};
+use tributary_tests::{Federation, Process, SHORT_TIMEOUT, eventually};
 
 /// A mock browser launcher that records its arguments and the content of the file that they name.
 const OPENER: &str = "#!/bin/sh\n\
@@ -28,7 +28,7 @@ fn a_link_that_signs_in_is_no_argument_of_the_browser() {
         let path = format!("{}:{}", home.path().display(), env::var("PATH").unwrap());
         command.env("HOME", home.path()).env("PATH", path);
         let process = Process::spawn("the command", &mut command, &home.path().join("log"));
-        let seen = eventually("the browser is opened", SOON, || {
+        let seen = eventually("the browser is opened", SHORT_TIMEOUT, || {
             fs::read_to_string(home.path().join("seen")).map_err(|_| process.log())
         });
         let log = process.log();

@@ -8,7 +8,7 @@ use serde_json::json;
 use tributary_launcher::free_address;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::expect_words;
-use tributary_tests::{Federation, SOON, eventually};
+use tributary_tests::{Federation, SHORT_TIMEOUT, eventually};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
@@ -28,7 +28,7 @@ const MESSAGE: &str = "Send <b>ethics</b> approval: form 7";
 /// A federation in which a steward at `south` decides, with the files of a job and of a study.
 fn federation() -> (Federation, [String; 2]) {
     let mut federation = Federation::enrolled(&AGENCIES);
-    federation.node("south").ask_for_approval();
+    federation.node("south").require_approval();
     federation.serve_nodes();
     let texts = [("job.toml", federation.job(2).to_toml()), ("study.toml", STUDY.to_owned())];
     let files = texts.map(|(name, text)| {
@@ -47,7 +47,7 @@ fn a_steward_sees_who_asks_and_only_the_message_reaches_the_researcher() {
     let (aggregator, south) = (&federation.aggregator, &federation.nodes[2]);
     let show = |hash: &str| south.call(&["requests", "show", hash]).ok();
     let wait_for = |words: &str, text: &dyn Fn() -> String| {
-        eventually(words, SOON, || {
+        eventually(words, SHORT_TIMEOUT, || {
             Some(text()).filter(|text| text.contains(words)).ok_or_else(text)
         })
     };

@@ -5,7 +5,7 @@
 
 use serde_json::json;
 use tributary_launcher::command::log_tail;
-use tributary_launcher::{Showcase, running_below};
+use tributary_launcher::{Showcase, processes_mentioning};
 use tributary_tests::binaries::{self, Program};
 
 use super::walk;
@@ -35,7 +35,7 @@ pub fn walk_through_showcase(script: &str) {
     }
     let folder = tempfile::tempdir().unwrap();
     let below = folder.path().join("federation");
-    let showcase = Showcase::begin(&binaries::folder(), &data, &below).unwrap();
+    let showcase = Showcase::launch(&binaries::folder(), &data, &below).unwrap();
     let description = json!({
         "aggregator": [binaries::path(Program::Aggregator), showcase.federation.aggregator.dir()],
         "simulate": binaries::path(Program::Simulate),
@@ -47,5 +47,5 @@ pub fn walk_through_showcase(script: &str) {
     let log = log_tail(&below.join("logs/aggregator.log"), 25);
     assert!(failure.is_none(), "{}\n{log}", failure.unwrap_or_default());
     drop(showcase);
-    assert_eq!(running_below(&below), Vec::<String>::new(), "left running");
+    assert_eq!(processes_mentioning(&below), Vec::<String>::new(), "left running");
 }

@@ -45,7 +45,8 @@ pub fn prepare() -> Option<Walker> {
         println!("skipped: there is no Chromium on the PATH, and {BROWSER} names none");
         return None;
     };
-    let python = python::with(MODULES, "portal.txt", Path::new(env!("CARGO_TARGET_TMPDIR")))?;
+    let python =
+        python::interpreter_with(MODULES, "portal.txt", Path::new(env!("CARGO_TARGET_TMPDIR")))?;
     Some(Walker { browser, python })
 }
 

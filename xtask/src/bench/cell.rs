@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 use tributary_flights::files;
 
 use super::build::Program;
-use super::figures::{self, like, time};
+use super::figures::{self, matching_lines, time};
 use super::{child, machine};
 use crate::support::command::describe;
 use crate::support::repo::Repo;
 use crate::support::{interrupt, ui};
 
 /// Timeout of a cell, longer than any takes on a slow machine.
-const LIMIT: Duration = Duration::from_secs(40 * 60);
+const TIMEOUT: Duration = Duration::from_secs(40 * 60);
 
 /// One call of one program.
 #[derive(Debug, Clone)]
@@ -41,7 +41,7 @@ impl Cell {
     }
 
     /// Requires an output line with these fields and a time in `field`.
-    pub fn wants(mut self, fields: Value, field: &'static str) -> Self {
+    pub fn require_line(mut self, fields: Value, field: &'static str) -> Self {
         self.wanted.push((fields, field));
         self
     }
@@ -54,7 +54,7 @@ impl Cell {
         };
         let lines = lines.map(parse).collect::<Result<Vec<Value>>>()?;
         for (fields, field) in &self.wanted {
-            let found = like(&lines, fields).any(|line| time(line, field).is_some());
+            let found = matching_lines(&lines, fields).any(|line| time(line, field).is_some());
             ensure!(found, "it printed no line with {fields} and a time in {field:?}");
         }
         Ok(lines)
@@ -86,7 +86,7 @@ pub fn run(
     file["version"] = json!(1);
     file["machine"] = machine::describe();
     file["commit"] = json!(machine::commit(repo));
-    conclude(&out.join(format!("{name}.json")), file, &failed)
+    write_results(&out.join(format!("{name}.json")), file, &failed)
 }
 
 /// The name and error of a failed cell.
@@ -104,7 +104,7 @@ fn measure(
         let start = Instant::now();
         let measured = command(cell.program).and_then(|mut command| {
             command.args(cell.arguments.split_whitespace());
-            let output = child::run(&mut command, logs, &cell.name, LIMIT)?;
+            let output = child::run(&mut command, logs, &cell.name, TIMEOUT)?;
             cell.read(&output).with_context(|| format!("`{}` has no result", describe(&command)))
         });
         interrupt::check()?;
@@ -119,7 +119,7 @@ fn measure(
 }
 
 /// Writes the results atomically and prints them. Missing measurements are absent or empty.
-fn conclude(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
+fn write_results(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
     file["failed"] =
         failed.iter().map(|(cell, error)| json!({"cell": cell, "error": error})).collect();
     let file = file.as_object_mut().context("figures without names")?;
@@ -130,8 +130,8 @@ fn conclude(path: &Path, mut file: Value, failed: &[Failure]) -> Result<()> {
     ui::heading("Results");
     figures::table(file).iter().for_each(|line| println!("  {line}"));
     println!("\n  all figures: {}", path.display());
-    let told: String = failed.iter().map(|(cell, error)| format!("\n{cell}: {error}")).collect();
-    ensure!(failed.is_empty(), "{} of the cells failed\n{told}", failed.len());
+    let errors: String = failed.iter().map(|(cell, error)| format!("\n{cell}: {error}")).collect();
+    ensure!(failed.is_empty(), "{} of the cells failed\n{errors}", failed.len());
     Ok(())
 }
 
@@ -158,7 +158,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cell = |name: &str| {
             let program = if name == "unbuilt" { Program::Load } else { Program::Secagg };
-            Cell::new(name, program, name).wants(json!({"bench": "round", "nodes": 10}), "round_s")
+            Cell::new(name, program, name)
+                .require_line(json!({"bench": "round", "nodes": 10}), "round_s")
         };
         let cells = ["unbuilt", "dies", "other", "timeless", "broken", "good"].map(cell);
         let (lines, failed) = measure(&cells, dir.path(), |program| {
@@ -176,10 +177,10 @@ mod tests {
         }
 
         let path = dir.path().join("results/a.json");
-        assert!(conclude(&path, json!({}), &[]).is_err());
+        assert!(write_results(&path, json!({}), &[]).is_err());
         fs::create_dir(path.parent().unwrap()).unwrap();
-        conclude(&path, json!({}), &[]).unwrap();
-        let error = conclude(&path, json!({"a": 2, "b": null}), &failed[..1]).unwrap_err();
+        write_results(&path, json!({}), &[]).unwrap();
+        let error = write_results(&path, json!({"a": 2, "b": null}), &failed[..1]).unwrap_err();
         assert!(error.to_string().contains("unbuilt: no compiler"), "{error}");
         let file: Value = serde_json::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
         assert_eq!(file, json!({"a": 2, "failed": [{"cell": "unbuilt", "error": "no compiler"}]}));

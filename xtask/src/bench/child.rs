@@ -17,7 +17,7 @@ use crate::support::command::{describe, log_tail};
 use crate::support::interrupt;
 
 /// Lines of a log that an error shows.
-const SHOWN: usize = 15;
+const LOG_TAIL_LINES: usize = 15;
 /// Time to clean up after SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
@@ -38,7 +38,11 @@ pub fn run(command: &mut Command, logs: &Path, name: &str, limit: Duration) -> R
     let mut group = Group { child };
     let deadline = Instant::now() + limit;
     let failed = |why: &str| {
-        format!("`{}` {why}. The end of its log, {}", describe(command), log_tail(&log, SHOWN))
+        format!(
+            "`{}` {why}. The end of its log, {}",
+            describe(command),
+            log_tail(&log, LOG_TAIL_LINES)
+        )
     };
     let status = loop {
         match group.child.try_wait().context("cannot wait for a program")? {

@@ -27,7 +27,7 @@ const FILE_SHA256: &str = "dbeb920c90f59b6ccaff823dcc3d08f25a97fa1ce128d93f40be4
 /// Fetches the file and runs the reader over it.
 pub fn run(repo: &Repo) -> Result<()> {
     let lock = repo.cache().lock()?;
-    let file = repo.cache().pinned(("flights-3m.parquet", FILE_SHA256), fetch)?;
+    let file = repo.cache().fetch_pinned(("flights-3m.parquet", FILE_SHA256), fetch)?;
     drop(lock);
     // The development profile optimises reader and decoder: see the workspace's Cargo.toml.
     let mut command =

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::build::Program;
 use super::cell::{self, Cell};
-use super::figures::{over, times};
+use super::figures::{ratios_by_key, times};
 use super::peers::OPACUS;
 use crate::support::repo::Repo;
 
@@ -57,14 +57,14 @@ fn cells(args: &DpArgs) -> Vec<Cell> {
     let mut samplers = Cell::new("dp-samplers", Program::Samplers, options.join(" "));
     for sigma in SIGMAS {
         for bench in ["discrete_gaussian", "opendp"] {
-            samplers = samplers.wants(json!({"bench": bench, "sigma": sigma}), "ns");
+            samplers = samplers.require_line(json!({"bench": bench, "sigma": sigma}), "ns");
         }
     }
     let ours = steps("dp_step", Program::Torch("dp_step"));
     if !args.peers {
         return vec![samplers, ours];
     }
-    let samplers = samplers.wants(json!({"bench": "opendp_measurement"}), "ns");
+    let samplers = samplers.require_line(json!({"bench": "opendp_measurement"}), "ns");
     vec![samplers, ours, steps("opacus_step", Program::Script(&OPACUS, "opacus_peer.py"))]
 }
 
@@ -73,7 +73,7 @@ fn steps(bench: &str, program: Program) -> Cell {
     let mut cell = Cell::new(bench, program, "");
     for (.., field) in FIGURES.into_iter().filter(|(_, of, _)| *of == bench) {
         for model in MODELS {
-            cell = cell.wants(json!({"bench": bench, "model": model}), field);
+            cell = cell.require_line(json!({"bench": bench, "model": model}), field);
         }
     }
     cell
@@ -82,7 +82,7 @@ fn steps(bench: &str, program: Program) -> Cell {
 /// Medians: nanoseconds a sample by sigma, milliseconds a step by network.
 fn figures(lines: &[Value], quick: bool) -> Value {
     let sampler = |bench| times(lines, bench, "sigma", "ns");
-    let ratio = over(&sampler("opendp"), &sampler("discrete_gaussian"));
+    let ratio = ratios_by_key(&sampler("opendp"), &sampler("discrete_gaussian"));
     let (steps, samples): (Vec<_>, Vec<_>) =
         lines.iter().partition(|line| line["model"].is_string());
     let mut file =

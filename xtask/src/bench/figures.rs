@@ -8,7 +8,10 @@ use serde_json::{Map, Value};
 pub type ByKey = BTreeMap<String, f64>;
 
 /// The lines that have these fields with these values.
-pub fn like<'a>(lines: &'a [Value], fields: &Value) -> impl Iterator<Item = &'a Value> + use<'a> {
+pub fn matching_lines<'a>(
+    lines: &'a [Value],
+    fields: &Value,
+) -> impl Iterator<Item = &'a Value> + use<'a> {
     let fields = fields.as_object().cloned().unwrap_or_default();
     lines.iter().filter(move |line| fields.iter().all(|(name, value)| line[name] == *value))
 }
@@ -25,15 +28,15 @@ pub fn times(lines: &[Value], bench: &str, key: &str, field: &str) -> ByKey {
 }
 
 /// Ratios for the keys that both have.
-pub fn over(theirs: &ByKey, ours: &ByKey) -> ByKey {
+pub fn ratios_by_key(theirs: &ByKey, ours: &ByKey) -> ByKey {
     let entry =
         |(key, theirs): (&String, &f64)| Some((key.clone(), ratio(*theirs, *ours.get(key)?)?));
     theirs.iter().filter_map(entry).collect()
 }
 
 /// Returns the quotient rounded to three decimals, or `None` if it is not finite.
-pub fn ratio(above: f64, below: f64) -> Option<f64> {
-    let quotient = above / below;
+pub fn ratio(numerator: f64, denominator: f64) -> Option<f64> {
+    let quotient = numerator / denominator;
     quotient.is_finite().then(|| (quotient * 1000.0).round() / 1000.0)
 }
 
@@ -41,14 +44,14 @@ pub fn ratio(above: f64, below: f64) -> Option<f64> {
 pub fn table(file: &Map<String, Value>) -> Vec<String> {
     let figures = file.iter().filter(|(name, _)| *name != "version");
     let line = |(name, value): (&String, &Value)| {
-        Some(format!("{}: {}", name.replace('_', " "), shown(value)?))
+        Some(format!("{}: {}", name.replace('_', " "), format_value(value)?))
     };
     let mut lines: Vec<_> = figures.filter_map(line).collect();
     lines.sort_unstable();
     lines
 }
 
-fn shown(value: &Value) -> Option<String> {
+fn format_value(value: &Value) -> Option<String> {
     let Some(map) = value.as_object() else {
         return value
             .as_f64()
@@ -57,7 +60,8 @@ fn shown(value: &Value) -> Option<String> {
     let mut cells: Vec<_> = map.iter().collect();
     // Sort numerically, so that 10 precedes 100.
     cells.sort_by_key(|(key, _)| (key.bytes().take_while(u8::is_ascii_digit).count(), *key));
-    let cells = cells.into_iter().map(|(key, value)| Some(format!("{key}: {}", shown(value)?)));
+    let cells =
+        cells.into_iter().map(|(key, value)| Some(format!("{key}: {}", format_value(value)?)));
     Some(cells.collect::<Option<Vec<_>>>()?.join(", ")).filter(|text| !text.is_empty())
 }
 

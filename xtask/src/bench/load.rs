@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::build::Program;
 use super::cell::{self, Cell};
-use super::figures::like;
+use super::figures::matching_lines;
 use super::secagg;
 use crate::support::repo::Repo;
 
@@ -36,7 +36,7 @@ pub fn run(repo: &Repo, args: &LoadArgs) -> Result<()> {
         Program::Load,
         format!("--nodes {} --hold {}", args.idle, args.hold),
     );
-    let mut cells = vec![idle.wants(json!({"bench": "idle"}), "connect_s")];
+    let mut cells = vec![idle.require_line(json!({"bench": "idle"}), "connect_s")];
     if args.agencies > 0 {
         cells.push(secagg::round(args.agencies.into(), args.parameters.into(), 1));
     }
@@ -44,7 +44,9 @@ pub fn run(repo: &Repo, args: &LoadArgs) -> Result<()> {
 }
 
 fn figures(lines: &[Value]) -> Value {
-    let line = |bench: &str| like(lines, &json!({"bench": bench})).next().unwrap_or(&Value::Null);
+    let line = |bench: &str| {
+        matching_lines(lines, &json!({"bench": bench})).next().unwrap_or(&Value::Null)
+    };
     let (idle, round) = (line("idle"), line("round"));
     let mib = |bytes: &Value| bytes.as_f64().map(|bytes| bytes / f64::from(1 << 20));
     json!({

@@ -57,7 +57,7 @@ impl Peer {
     /// Sets the environment up in `out`, unless it is there and complete; returns its Python.
     pub fn install(&self, repo: &Repo, out: &Path) -> Result<PathBuf> {
         let requirements = &[self.scripts(repo).join(self.requirements)];
-        let venv = Venv { name: self.name, requirements, alone: None, probe: self.probe };
+        let venv = Venv { name: self.name, requirements, no_deps_package: None, probe: self.probe };
         venv.ensure(&out.join(self.venv), |step, command| {
             let name = format!("{}-{step}", self.venv);
             let ran = child::run(command, &out.join("logs"), &name, INSTALL_LIMIT);

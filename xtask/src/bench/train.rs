@@ -40,7 +40,7 @@ pub struct TrainArgs {
 pub fn run(repo: &Repo, args: &TrainArgs) -> Result<()> {
     let arguments = format!("{} {}", args.repeats, args.model.as_deref().unwrap_or_default());
     let cell = |name: &str, program, field| {
-        Cell::new(name, program, &arguments).wants(json!({"bench": name}), field)
+        Cell::new(name, program, &arguments).require_line(json!({"bench": name}), field)
     };
     let mut cells = vec![cell("lm_step", Program::Torch("lm_step"), "private_tokens_per_second")];
     if args.peers {

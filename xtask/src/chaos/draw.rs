@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// A deterministic source of decisions.
 #[derive(Debug, Clone)]
-pub struct Draw(u64);
+pub struct ChaosRng(u64);
 
 /// The target of the next SIGKILL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum Victim {
     All,
 }
 
-impl Draw {
+impl ChaosRng {
     /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
@@ -47,8 +47,8 @@ impl Draw {
     }
 
     /// Returns a random duration of at most `max` milliseconds.
-    pub fn millis(&mut self, most: u64) -> Duration {
-        Duration::from_millis(self.below(most + 1))
+    pub fn millis(&mut self, max: u64) -> Duration {
+        Duration::from_millis(self.below(max + 1))
     }
 }
 
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn a_seed_gives_the_same_kills_and_hits_everybody() {
         let draw = |seed| {
-            let mut draw = Draw::new(seed);
+            let mut draw = ChaosRng::new(seed);
             (0..400).map(|_| draw.victim(5)).collect::<Vec<_>>()
         };
         assert_eq!(draw(7), draw(7));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use tributary_flights::files;
-use tributary_launcher::{Postgres, Who, call, edit, least_survivors, table};
+use tributary_launcher::{Participant, Postgres, call, edit_config, min_allowed_survivors, table};
 
 use super::draw::Victim;
 use super::job::{AGENCIES, DATASET};
@@ -24,7 +24,7 @@ pub struct Federation {
     work: PathBuf,
     logs: PathBuf,
     /// The scheduled restarts.
-    due: Vec<(Instant, Who)>,
+    due: Vec<(Instant, Participant)>,
     /// Round-robin counter that selects the next aggregator process to kill.
     turn: usize,
     /// The object store, if the aggregator is a cluster.
@@ -42,7 +42,7 @@ impl Federation {
         ];
         let mut objects = None;
         let mut processes = if aggregators == 1 {
-            tributary_launcher::Federation::begin(programs, work, logs, "reference", &short)?
+            tributary_launcher::Federation::launch(programs, work, logs, "reference", &short)?
         } else {
             let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
             let (store, settings) = ObjectStore::start(work)?;
@@ -55,10 +55,10 @@ impl Federation {
             let file = work.join(format!("{agency}.csv"));
             files::write(&file, table::table(seed, RECORDS))?;
             processes.enrol(agency, |node| {
-                node.hurry()?;
-                node.allow(&[DATASET], least_survivors(AGENCIES.len()))?;
+                node.shorten_backoff()?;
+                node.write_permissive_policy(&[DATASET], min_allowed_survivors(AGENCIES.len()))?;
                 let pinned = ("roster = \"aggregator\"", "roster = \"pinned\"");
-                edit(&node.dir().join("policy.toml"), &[pinned])?;
+                edit_config(&node.dir().join("policy.toml"), &[pinned])?;
                 node.add_dataset(DATASET, &file, &["--epsilon-limit", "20"])
             })?;
         }
@@ -100,15 +100,16 @@ impl Federation {
     /// Kills `victim` and schedules its restart after `pause`. Returns the number of processes killed.
     pub fn kill(&mut self, victim: Victim, pause: Duration) -> Result<u32> {
         let back = Instant::now() + pause;
-        let nodes = (0..self.processes.nodes.len()).map(Who::Node);
+        let nodes = (0..self.processes.nodes.len()).map(Participant::Node);
         let members = self.processes.cluster.as_ref().map(|cluster| cluster.members.len());
-        let centre = members.map_or(vec![Who::Aggregator], |n| (0..n).map(Who::Member).collect());
-        let hit: Vec<Who> = match victim {
+        let centre = members
+            .map_or(vec![Participant::Aggregator], |n| (0..n).map(Participant::Member).collect());
+        let hit: Vec<Participant> = match victim {
             Victim::Aggregator => {
                 self.turn += 1;
                 vec![centre[self.turn % centre.len()]]
             }
-            Victim::Node(i) => vec![Who::Node(i)],
+            Victim::Node(i) => vec![Participant::Node(i)],
             Victim::All => centre.into_iter().chain(nodes).collect(),
         };
         let mut killed = 0;
@@ -127,7 +128,7 @@ impl Federation {
         if self.outage_ends.take_if(|ends| all || *ends <= now).is_some() {
             self.objects.iter().try_for_each(|objects| objects.set_outage(None))?;
         }
-        let is_due = |(when, _): &mut (Instant, Who)| all || *when <= now;
+        let is_due = |(when, _): &mut (Instant, Participant)| all || *when <= now;
         let due: Vec<_> = self.due.extract_if(.., is_due).collect();
         due.into_iter().try_for_each(|(_, who)| self.processes.start(who))
     }
@@ -140,7 +141,7 @@ impl Federation {
     }
 
     /// Exports and verifies a job's evidence and model. Returns the folder and the verifier's error, if any.
-    pub fn verified(&self, job: &str) -> Result<(PathBuf, Option<String>)> {
+    pub fn export_and_verify(&self, job: &str) -> Result<(PathBuf, Option<String>)> {
         let out = self.work.join("evidence").join(job);
         let model = out.join("model.safetensors");
         let aggregator = &self.processes.aggregator;

@@ -5,10 +5,10 @@
 //! and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through the command
 //! lines, without using the programs' code.
 
-mod books;
 mod draw;
 mod federation;
 mod job;
+mod ledgers;
 mod model;
 mod objects;
 mod run;
@@ -25,12 +25,12 @@ use crate::demo::{Profile, binaries};
 use crate::support::repo::Repo;
 use crate::support::ui;
 
-use draw::Draw;
+use draw::ChaosRng;
 use federation::Federation;
 use summary::Summary;
 
 /// The entries that a run writes into its folder, and that the next run deletes.
-const OWN: [&str; 3] = ["federation", "logs", "summary.json"];
+const OUTPUT_ENTRIES: [&str; 3] = ["federation", "logs", "summary.json"];
 
 /// Kill processes of a real federation until enough have died.
 #[derive(Debug, Args)]
@@ -63,8 +63,10 @@ pub struct ChaosArgs {
 /// Runs the command.
 pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     let out = repo.root().join(&args.out);
-    let mut there = out.read_dir().into_iter().flatten().flatten();
-    if let Some(other) = there.find(|entry| OWN.iter().all(|name| entry.file_name() != *name)) {
+    let mut entries = out.read_dir().into_iter().flatten().flatten();
+    if let Some(other) =
+        entries.find(|entry| OUTPUT_ENTRIES.iter().all(|name| entry.file_name() != *name))
+    {
         bail!("{} is not from an earlier chaos run: name another --out", other.path().display());
     }
     files::remove_folder(&out)?;
@@ -72,7 +74,7 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     let programs = binaries::find_or_build(repo, args.binaries.as_deref(), args.profile)?;
 
     if args.aggregators > 1 {
-        crate::setup::apt::bring_s3_server(repo.root());
+        crate::setup::apt::install_s3_server(repo.root());
     }
 
     ui::heading("Chaos");
@@ -84,12 +86,12 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     println!(
         "  a first job runs undisturbed: the models of the others are checked against its model"
     );
-    let reference = run::undisturbed(&mut federation, args.rounds)?;
-    let mut draw = Draw::new(args.seed);
-    run::disturbed(&mut federation, args, &mut draw, &mut summary, &reference)?;
+    let reference = run::run_undisturbed(&mut federation, args.rounds)?;
+    let mut draw = ChaosRng::new(args.seed);
+    run::run_disturbed(&mut federation, args, &mut draw, &mut summary, &reference)?;
     federation.processes.stop()?;
     files::write(&out.join("summary.json"), serde_json::to_string_pretty(&summary)? + "\n")?;
-    println!("\n  {}: {}", out.join("summary.json").display(), summary.in_a_line());
+    println!("\n  {}: {}", out.join("summary.json").display(), summary.format_line());
     if let Some(fault) = summary.fault() {
         bail!("{fault}. The data directories are kept in {}", work.display());
     }

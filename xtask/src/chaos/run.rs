@@ -7,10 +7,10 @@ use anyhow::{Context, Result, bail};
 use tributary_launcher::{JobStatus, Node, State};
 
 use super::ChaosArgs;
-use super::books::{Book, rounds};
-use super::draw::{Draw, Victim};
+use super::draw::{ChaosRng, Victim};
 use super::federation::Federation;
 use super::job::{self, DATASET};
+use super::ledgers::{BudgetLedger, rounds};
 use super::model;
 use super::objects::Outage;
 use super::summary::Summary;
@@ -19,27 +19,27 @@ use crate::support::interrupt;
 use crate::support::watch::Watch;
 
 /// The run counts as stuck if no round finishes for this long after the last kill.
-const STALL: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum difference of a parameter from the undisturbed model, allowing for noise and dropouts. A wrong mask makes
 /// the sum uniformly random, which gives differences in the thousands.
-const FAR: f64 = 20.0;
+const MAX_MODEL_DISTANCE: f64 = 20.0;
 /// Maximum time between two kills, and before a restart, in milliseconds.
-const CALM: u64 = 700;
-const DEAD: u64 = 500;
+const MAX_KILL_INTERVAL_MS: u64 = 700;
+const MAX_RESTART_DELAY_MS: u64 = 500;
 /// Number of concurrent jobs, equal to a node's default limit.
-const AT_ONCE: usize = 2;
+const CONCURRENT_JOBS: usize = 2;
 /// Number of kills per object store outage. An outage lasts one second plus up to `MAX_EXTRA_OUTAGE_MS`.
 const KILLS_PER_OUTAGE: u32 = 12;
-const OUTAGE: u64 = 6000;
+const MAX_EXTRA_OUTAGE_MS: u64 = 6000;
 /// Maximum number of disturbances until a job certifies its next round. Each can cost it an attempt, and it has sixteen
 /// for a round, so kills at a fixed pace would fail it on a slow machine without any defect.
 const MAX_DISTURBANCES_PER_ROUND: u32 = 6;
 const POLL: Duration = Duration::from_millis(60);
 
 /// Runs a job without faults and returns its model.
-pub fn undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>> {
+pub fn run_undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>> {
     let id = federation.submit(&job::text(0, rounds))?;
-    let mut watch = Watch::new(&id, STALL);
+    let mut watch = Watch::new(&id, STALL_TIMEOUT);
     loop {
         let status = watch.status(&mut federation.processes)?;
         match status.state {
@@ -48,7 +48,7 @@ pub fn undisturbed(federation: &mut Federation, rounds: u32) -> Result<Vec<f32>>
             _ => interrupt::sleep(POLL)?,
         }
     }
-    let (folder, refused) = federation.verified(&id)?;
+    let (folder, refused) = federation.export_and_verify(&id)?;
     if let Some(refused) = refused {
         bail!("the undisturbed job does not verify: {refused}");
     }
@@ -68,25 +68,25 @@ struct OpenJob {
 }
 
 /// Runs jobs until the requested number of processes has been killed, and adds the results to `summary`.
-pub fn disturbed(
+pub fn run_disturbed(
     federation: &mut Federation,
     args: &ChaosArgs,
-    draw: &mut Draw,
+    draw: &mut ChaosRng,
     summary: &mut Summary,
     reference: &[f32],
 ) -> Result<()> {
     let (begun, mut submitted) = (Instant::now(), 0);
     let mut open: Vec<OpenJob> = Vec::new();
-    let mut next = Instant::now() + draw.millis(CALM);
+    let mut next = Instant::now() + draw.millis(MAX_KILL_INTERVAL_MS);
     while summary.kills < args.kills || !open.is_empty() {
         let is_calm = summary.kills >= args.kills;
         federation.revive(is_calm)?;
         // The next job is offered in the middle of another's rounds.
-        let has_room = open.len() < AT_ONCE && open.iter().all(|job| job.round > 0);
-        if has_room && (!is_calm || submitted < AT_ONCE) {
+        let has_room = open.len() < CONCURRENT_JOBS && open.iter().all(|job| job.round > 0);
+        if has_room && (!is_calm || submitted < CONCURRENT_JOBS) {
             submitted += 1;
             let id = federation.submit(&job::text(u32::try_from(submitted)?, args.rounds))?;
-            let watch = Watch::new(&id, STALL);
+            let watch = Watch::new(&id, STALL_TIMEOUT);
             open.push(OpenJob { id, watch, round: 0, has_overlapped: false, disturbances: 0 });
         }
         let are_overlapping = open.iter().filter(|job| job.round > 0).count() > 1;
@@ -116,13 +116,13 @@ pub fn disturbed(
         if let Some(job) = open.first().filter(|_| is_due) {
             disturb(federation, &job.id, draw, summary)?;
             open.iter_mut().for_each(|job| job.disturbances += 1);
-            next = Instant::now() + draw.millis(CALM);
+            next = Instant::now() + draw.millis(MAX_KILL_INTERVAL_MS);
         }
         interrupt::sleep(POLL)?;
     }
-    let held_back = held_back(&federation.processes.nodes)?;
-    summary.overcharged += held_back.len() as u64;
-    summary.findings.extend(held_back);
+    let reservations = remaining_reservations(&federation.processes.nodes)?;
+    summary.overcharged += reservations.len() as u64;
+    summary.findings.extend(reservations);
     summary.seconds = begun.elapsed().as_secs_f64();
     Ok(())
 }
@@ -131,13 +131,15 @@ pub fn disturbed(
 fn disturb(
     federation: &mut Federation,
     job: &str,
-    draw: &mut Draw,
+    draw: &mut ChaosRng,
     summary: &mut Summary,
 ) -> Result<()> {
     if summary.kills >= KILLS_PER_OUTAGE * summary.outages + KILLS_PER_OUTAGE / 2 {
         let outage =
             if summary.outages.is_multiple_of(2) { Outage::Refuses } else { Outage::Stalls };
-        if federation.begin_outage(outage, Duration::from_secs(1) + draw.millis(OUTAGE))? {
+        if federation
+            .begin_outage(outage, Duration::from_secs(1) + draw.millis(MAX_EXTRA_OUTAGE_MS))?
+        {
             summary.outages += 1;
             if outage == Outage::Refuses
                 && federation.processes.aggregator.call(&["status"]).is_ok()
@@ -159,7 +161,7 @@ fn disturb(
         summary.takeover_seconds.extend(takeover::force(&mut federation.processes, job, freeze)?);
         return Ok(());
     }
-    let killed = federation.kill(victim, draw.millis(DEAD))?;
+    let killed = federation.kill(victim, draw.millis(MAX_RESTART_DELAY_MS))?;
     summary.kills += killed;
     match victim {
         Victim::Aggregator => summary.kills_of_the_aggregator += killed,
@@ -205,7 +207,7 @@ fn check(
     summary: &mut Summary,
 ) -> Result<()> {
     let (round, hash) = (status.round, status.hash.as_deref().context("the job has no hash")?);
-    let (folder, refused) = federation.verified(id)?;
+    let (folder, refused) = federation.export_and_verify(id)?;
     if let Some(refused) = refused {
         summary.wrong_sums += 1;
         summary.findings.push(format!("{id} does not verify: {refused}"));
@@ -213,24 +215,27 @@ fn check(
     let distance =
         model::distance(reference, &model::parameters(&folder.join("model.safetensors"))?);
     summary.model_distance = summary.model_distance.max(distance);
-    if distance > FAR {
+    if distance > MAX_MODEL_DISTANCE {
         summary.wrong_sums += 1;
         summary
             .findings
             .push(format!("{id}: the model is {distance} away from the undisturbed one"));
     }
-    let record = fs::read_to_string(folder.join("rounds.jsonl")).context("cannot read the job log")?;
+    let record =
+        fs::read_to_string(folder.join("rounds.jsonl")).context("cannot read the job log")?;
     let rounds = rounds(&record)?;
     if rounds.len() as u64 != u64::from(round) {
         summary.lost_rounds += u64::from(round).abs_diff(rounds.len() as u64);
         summary.findings.push(format!("{id}: {} of {round} rounds in the job log", rounds.len()));
     }
     let nodes = &federation.processes.nodes;
-    let read = |node: &Node| Ok((node.agency().to_owned(), Book::parse(&node.book()?)?));
-    let books: Vec<(String, Book)> = nodes.iter().map(read).collect::<Result<_>>()?;
-    for (agency, book) in &books {
-        let (over, under) = book.check(agency, hash, &rounds);
-        summary.attempts += book.attempts(hash);
+    let read = |node: &Node| {
+        Ok((node.agency().to_owned(), BudgetLedger::parse(&node.export_budget_ledger()?)?))
+    };
+    let ledgers: Vec<(String, BudgetLedger)> = nodes.iter().map(read).collect::<Result<_>>()?;
+    for (agency, ledger) in &ledgers {
+        let (over, under) = ledger.check(agency, hash, &rounds);
+        summary.attempts += ledger.attempts(hash);
         summary.overcharged += over.len() as u64;
         summary.undercharged += under.len() as u64;
         summary.findings.extend(over);
@@ -240,7 +245,7 @@ fn check(
 }
 
 /// Returns the reservations that remain after the nodes have had time to learn that the jobs ended.
-fn held_back(nodes: &[Node]) -> Result<Vec<String>> {
+fn remaining_reservations(nodes: &[Node]) -> Result<Vec<String>> {
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {
         let mut found = Vec::new();

@@ -46,7 +46,7 @@ pub struct Summary {
 
 impl Summary {
     /// Formats the main results as one line.
-    pub fn in_a_line(&self) -> String {
+    pub fn format_line(&self) -> String {
         let (count, longest) =
             (self.takeover_seconds.len(), self.takeover_seconds.iter().copied().reduce(f64::max));
         let takeovers = longest.map(|most| format!("; {count} takeovers, the longest {most:.1} s"));

@@ -8,7 +8,7 @@ use tributary_launcher::{Federation, JobStatus, State};
 use crate::support::interrupt;
 
 /// Timeout for a takeover.
-const NEVER: Duration = Duration::from_secs(120);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
 /// Forces a takeover and returns the seconds until the next certified round, or `None` if the job has no owner or has
@@ -41,7 +41,7 @@ fn next_round(processes: &Federation, job: &str, since: Instant) -> Result<(JobS
     let before = processes.status(job)?;
     let mut now = before.clone();
     while now.round == before.round && is_open(now.state) {
-        ensure!(since.elapsed() < NEVER, "no process goes on with {job}: {now:?}");
+        ensure!(since.elapsed() < TAKEOVER_TIMEOUT, "no process goes on with {job}: {now:?}");
         interrupt::sleep(POLL)?;
         now = processes.status(job)?;
     }

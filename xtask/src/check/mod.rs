@@ -60,12 +60,14 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     // Only the tests need these tools, and installation is mostly waiting, so it runs in the background.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
-        for mut step in python::steps(repo)?.into_iter().chain(before(repo, args.no_torch)) {
+        for mut step in
+            python::steps(repo)?.into_iter().chain(steps_before_tests(repo, args.no_torch))
+        {
             took.push((step.title, timed(&mut step)?));
         }
         let (start, mut command) = (Instant::now(), all_programs(repo, args.no_torch));
         ui::heading(&format!("programs: {}", describe(&command)));
-        let programs = programs::in_messages(&build(&mut command)?)?;
+        let programs = programs::parse_cargo_messages(&build(&mut command)?)?;
         took.push(("programs", start.elapsed()));
         let failed = |_| anyhow!("installing what tests need has failed");
         Ok((programs, installed.join().map_err(failed)?))
@@ -76,7 +78,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     };
     let passed = runner::run(&programs, &variables(args, has_databases), &includes)?;
     took.push(("tests", start.elapsed()));
-    for mut step in after(repo, args) {
+    for mut step in steps_after_tests(repo, args) {
         took.push((step.title, timed(&mut step)?));
     }
     if args.quick {
@@ -120,11 +122,11 @@ fn select(repo: &Repo, base: Option<&str>) -> Result<Selection> {
 
 /// Installs the programs that tests start. Returns whether the databases are available.
 fn install(repo: &Repo, args: &TestArgs) -> bool {
-    let has_databases = setup::apt::bring_databases();
-    setup::apt::bring_syslog();
-    setup::apt::bring_workflow_linter(repo.root());
+    let has_databases = setup::apt::install_databases();
+    setup::apt::install_syslog();
+    setup::apt::install_workflow_linter(repo.root());
     if args.all {
-        setup::apt::bring_for_long_tests();
+        setup::apt::install_for_long_tests();
     }
     has_databases
 }
@@ -139,7 +141,7 @@ fn workspace(repo: &Repo, no_torch: bool, before: &[&str], after: &[&str]) -> Co
     cargo(repo, [before, scope, after].concat())
 }
 
-fn before(repo: &Repo, no_torch: bool) -> Vec<Step> {
+fn steps_before_tests(repo: &Repo, no_torch: bool) -> Vec<Step> {
     let workspace = |before: &[&str], after: &[&str]| workspace(repo, no_torch, before, after);
     vec![
         Step { title: "format", command: cargo(repo, ["fmt", "--all", "--check"]) },
@@ -157,14 +159,14 @@ fn all_programs(repo: &Repo, no_torch: bool) -> Command {
     workspace(repo, no_torch, &["build", "--bins", "--tests", messages], &[])
 }
 
-fn after(repo: &Repo, args: &TestArgs) -> Vec<Step> {
+fn steps_after_tests(repo: &Repo, args: &TestArgs) -> Vec<Step> {
     if args.quick {
         return Vec::new();
     }
     let workspace = |before: &[&str]| workspace(repo, args.no_torch, before, &[]);
     let mut doc = workspace(&["doc", "--no-deps"]);
     doc.env("RUSTDOCFLAGS", "-D warnings");
-    read_what_clippy_checked(&mut doc);
+    reuse_clippy_artefacts(&mut doc);
     let mut steps = vec![
         Step { title: "doc tests", command: workspace(&["test", "--doc"]) },
         Step { title: "documentation", command: doc },
@@ -184,7 +186,7 @@ fn after(repo: &Repo, args: &TestArgs) -> Vec<Step> {
 
 /// Reuses clippy's artefacts. Cargo keys them by the linter's path, and would otherwise check the crates again for the
 /// documentation.
-fn read_what_clippy_checked(command: &mut Command) {
+fn reuse_clippy_artefacts(command: &mut Command) {
     let linter = Path::new(command.get_program()).with_file_name("clippy-driver");
     if linter.is_file() {
         // As `cargo clippy -- -D warnings` sets them.
@@ -236,9 +238,10 @@ mod step_tests {
 
     fn lines(no_torch: bool, all: bool) -> Vec<String> {
         let repo = Repo::at("/r".as_ref(), "/c".as_ref());
-        let steps = before(&repo, no_torch).into_iter();
+        let steps = steps_before_tests(&repo, no_torch).into_iter();
         let commands = steps.map(|step| step.command).chain([all_programs(&repo, no_torch)]);
-        let after = after(&repo, &TestArgs { no_torch, all, ..TestArgs::default() }).into_iter();
+        let after = steps_after_tests(&repo, &TestArgs { no_torch, all, ..TestArgs::default() })
+            .into_iter();
         commands.chain(after.map(|step| step.command)).map(|command| describe(&command)).collect()
     }
 

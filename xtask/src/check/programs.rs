@@ -35,7 +35,7 @@ impl Program {
 }
 
 /// The test programs in the messages that `cargo build --tests` writes with `--message-format=json`.
-pub fn in_messages(messages: &str) -> Result<Vec<Program>> {
+pub fn parse_cargo_messages(messages: &str) -> Result<Vec<Program>> {
     let mut found = Vec::new();
     for line in messages.lines() {
         let Ok(message) = serde_json::from_str::<Value>(line) else { continue };
@@ -76,7 +76,7 @@ mod tests {
             message(false, "path+file:///r/dp#0.1.0", r#""/t/program""#),
             message(true, "path+file:///r/dp#0.1.0", "null"),
         ];
-        let found = in_messages(&lines.join("\n")).unwrap();
+        let found = parse_cargo_messages(&lines.join("\n")).unwrap();
         let found: Vec<_> = found.iter().map(|p| (p.package.as_str(), p.path.to_str())).collect();
         assert_eq!(found, [("tributary-dp", Some("/t/dp-1")), ("dp", Some("/t/dp-2"))]);
     }

@@ -19,7 +19,7 @@ const REQUIREMENTS: &str = "tests/python/requirements/lint.txt";
 pub(super) fn steps(repo: &Repo) -> Result<Vec<Step>> {
     let root = repo.root();
     let (requirements, probe) = (&[root.join(REQUIREMENTS)], "import mypy, ruff");
-    let venv = Venv { name: "ruff and mypy", requirements, alone: None, probe };
+    let venv = Venv { name: "ruff and mypy", requirements, no_deps_package: None, probe };
     let python = venv.ensure(&root.join("target/lint-venv"), |_, command| show(command))?;
     let listing = ["ls-files", "--cached", "--others", "--exclude-standard", "*.py"];
     let all = capture(Command::new("git").args(listing).current_dir(root))?;

@@ -16,7 +16,7 @@ use crate::support::interrupt;
 use crate::support::ui;
 
 /// Maximum number of tests in a batch.
-const PART: usize = 12;
+const MAX_BATCH_SIZE: usize = 12;
 
 /// The package whose tests start whole federations: they come first, a few at a time.
 pub(super) const FEDERATIONS: &str = "tributary-tests";
@@ -25,17 +25,17 @@ pub(super) const FEDERATIONS: &str = "tributary-tests";
 const COMPUTING: [&str; 3] = ["simulate", "tributary-simulator", "tributary-torch"];
 
 /// Number of slowest tests that are listed at the end.
-const NAMED: usize = 15;
+const SLOWEST_TESTS_SHOWN: usize = 15;
 
 /// A batch of tests from one program.
-struct Part<'a> {
+struct Batch<'a> {
     program: &'a Program,
     tests: Vec<String>,
 }
 
 /// The result and duration of one test.
 #[derive(Debug, PartialEq, Eq)]
-struct Timed {
+struct TestTiming {
     took: Duration,
     name: String,
     passed: bool,
@@ -43,8 +43,8 @@ struct Timed {
 
 /// The result of a batch.
 #[derive(Default)]
-struct Ran {
-    timed: Vec<Timed>,
+struct BatchResult {
+    timed: Vec<TestTiming>,
     ignored: usize,
     /// The batch's output, if a test failed.
     failed: Option<String>,
@@ -53,7 +53,7 @@ struct Ran {
 /// The accumulated results of all batches.
 #[derive(Default)]
 struct Outcome {
-    timed: Vec<Timed>,
+    timed: Vec<TestTiming>,
     ignored: usize,
     /// The output of each failed batch.
     failed: Vec<String>,
@@ -71,18 +71,19 @@ pub fn run(
     variables: &[(&str, &str)],
     includes: &dyn Fn(&str, &str) -> bool,
 ) -> Result<usize> {
-    let mut parts = Vec::new();
+    let mut batches = Vec::new();
     for program in programs {
-        let most = if program.package == FEDERATIONS { 1 } else { PART };
+        let batch_size = if program.package == FEDERATIONS { 1 } else { MAX_BATCH_SIZE };
         let mut tests = program.tests()?;
         tests.retain(|test| includes(&program.package, test));
-        parts.extend(tests.chunks(most).map(|tests| Part { program, tests: tests.to_vec() }));
+        batches
+            .extend(tests.chunks(batch_size).map(|tests| Batch { program, tests: tests.to_vec() }));
     }
-    parts.sort_by_key(|part| (!part.is_federation(), !part.computes()));
+    batches.sort_by_key(|batch| (!batch.is_federation(), !batch.computes()));
     // Use one worker more than there are cores, because federation tests often wait. An additional worker runs
     // compute-bound tests beside them.
     let workers = 1 + std::thread::available_parallelism().map_or(1, usize::from);
-    let (queue, outcome) = (Mutex::new(VecDeque::from(parts)), Mutex::new(Outcome::default()));
+    let (queue, outcome) = (Mutex::new(VecDeque::from(batches)), Mutex::new(Outcome::default()));
     let start = Instant::now();
     std::thread::scope(|scope| {
         let takers = std::iter::repeat_n(VecDeque::pop_front as Take<'_>, workers);
@@ -91,8 +92,8 @@ pub fn run(
             scope.spawn(move || {
                 loop {
                     let next = take(&mut queue.lock().unwrap_or_else(PoisonError::into_inner));
-                    let Some(part) = next.filter(|_| interrupt::check().is_ok()) else { return };
-                    let ran = part.run(variables);
+                    let Some(batch) = next.filter(|_| interrupt::check().is_ok()) else { return };
+                    let ran = batch.run(variables);
                     outcome.lock().unwrap_or_else(PoisonError::into_inner).take(ran);
                 }
             });
@@ -105,7 +106,7 @@ pub fn run(
     }
     outcome.timed.sort_by_key(|test| std::cmp::Reverse(test.took));
     println!("\n{} tests; the longest:", outcome.timed.len());
-    for Timed { took, name, .. } in outcome.timed.iter().take(NAMED) {
+    for TestTiming { took, name, .. } in outcome.timed.iter().take(SLOWEST_TESTS_SHOWN) {
         println!("  {:>10}  {name}", ui::seconds(*took));
     }
     println!("\n{}", outcome.result(start.elapsed()));
@@ -116,12 +117,12 @@ pub fn run(
 }
 
 /// The function by which a worker takes its next batch.
-type Take<'a> = fn(&mut VecDeque<Part<'a>>) -> Option<Part<'a>>;
+type Take<'a> = fn(&mut VecDeque<Batch<'a>>) -> Option<Batch<'a>>;
 
 /// Takes a compute-bound batch, as long as federation tests are still queued.
-fn beside_federations<'a>(queue: &mut VecDeque<Part<'a>>) -> Option<Part<'a>> {
-    queue.front().filter(|part| part.is_federation())?;
-    queue.remove(queue.iter().position(Part::computes)?)
+fn beside_federations<'a>(queue: &mut VecDeque<Batch<'a>>) -> Option<Batch<'a>> {
+    queue.front().filter(|batch| batch.is_federation())?;
+    queue.remove(queue.iter().position(Batch::computes)?)
 }
 
 impl Outcome {
@@ -137,7 +138,7 @@ impl Outcome {
         )
     }
 
-    fn take(&mut self, ran: Result<Ran>) {
+    fn take(&mut self, ran: Result<BatchResult>) {
         match ran {
             Ok(ran) => {
                 self.timed.extend(ran.timed);
@@ -149,7 +150,7 @@ impl Outcome {
     }
 }
 
-impl Part<'_> {
+impl Batch<'_> {
     fn is_federation(&self) -> bool {
         self.program.package == FEDERATIONS
     }
@@ -158,7 +159,7 @@ impl Part<'_> {
         COMPUTING.contains(&self.program.package.as_str())
     }
 
-    fn run(&self, variables: &[(&str, &str)]) -> Result<Ran> {
+    fn run(&self, variables: &[(&str, &str)]) -> Result<BatchResult> {
         let Program { package, .. } = self.program;
         let mut command = self.program.command();
         command.args(["--test-threads=1", "--exact"]).args(&self.tests);
@@ -170,11 +171,11 @@ impl Part<'_> {
             command.spawn().with_context(|| format!("cannot start {package}'s tests"))?;
         // Close the command's ends of the pipe, or reading would never finish.
         drop(command);
-        let (mut ran, mut text, mut last) = (Ran::default(), String::new(), Instant::now());
+        let (mut ran, mut text, mut last) = (BatchResult::default(), String::new(), Instant::now());
         for line in BufReader::new(reader).split(b'\n') {
             let line = line.context("reading what tests write")?;
             let line = String::from_utf8_lossy(&line).into_owned();
-            if let Some((name, result)) = result_of(&line) {
+            if let Some((name, result)) = parse_result_line(&line) {
                 let took = last.elapsed();
                 last = Instant::now();
                 if result == "ignored" {
@@ -182,7 +183,7 @@ impl Part<'_> {
                 } else {
                     println!("test {package} {name} ... {result} <{:.3}s>", took.as_secs_f64());
                     let name = format!("{package} {name}");
-                    ran.timed.push(Timed { took, name, passed: result == "ok" });
+                    ran.timed.push(TestTiming { took, name, passed: result == "ok" });
                 }
             }
             text.push_str(&line);
@@ -195,7 +196,7 @@ impl Part<'_> {
 }
 
 /// The name of a test and its result in a line of a test program.
-fn result_of(line: &str) -> Option<(&str, &str)> {
+fn parse_result_line(line: &str) -> Option<(&str, &str)> {
     let (name, result) = line.strip_prefix("test ")?.split_once(" ... ")?;
     // An ignored test's result is followed by its reason.
     let result = result.split([',', ' ']).next()?;
@@ -208,12 +209,12 @@ mod tests {
 
     #[test]
     fn results_are_told_from_what_tests_write() {
-        assert_eq!(result_of("test a::b ... ok"), Some(("a::b", "ok")));
-        assert_eq!(result_of("test a::b - should panic ... ok").unwrap().1, "ok");
-        assert_eq!(result_of("test a ... FAILED"), Some(("a", "FAILED")));
-        assert_eq!(result_of("test a ... ignored, minutes"), Some(("a", "ignored")));
+        assert_eq!(parse_result_line("test a::b ... ok"), Some(("a::b", "ok")));
+        assert_eq!(parse_result_line("test a::b - should panic ... ok").unwrap().1, "ok");
+        assert_eq!(parse_result_line("test a ... FAILED"), Some(("a", "FAILED")));
+        assert_eq!(parse_result_line("test a ... ignored, minutes"), Some(("a", "ignored")));
         for other in ["running 3 tests", "test result: ok. 3 passed", "a ... ok", ""] {
-            assert_eq!(result_of(other), None, "{other}");
+            assert_eq!(parse_result_line(other), None, "{other}");
         }
     }
 
@@ -225,10 +226,10 @@ mod tests {
                 path: "p".into(),
                 folder: "f".into(),
             });
-        let parts = || programs.iter().map(|program| Part { program, tests: Vec::new() });
+        let batches = || programs.iter().map(|program| Batch { program, tests: Vec::new() });
         let taken =
             |mut queue: VecDeque<_>| std::iter::from_fn(|| beside_federations(&mut queue)).count();
-        assert_eq!([taken(parts().collect()), taken(parts().skip(1).collect())], [2, 0]);
+        assert_eq!([taken(batches().collect()), taken(batches().skip(1).collect())], [2, 0]);
     }
 
     fn program(script: &str) -> (tempfile::TempDir, Program) {

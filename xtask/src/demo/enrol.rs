@@ -3,15 +3,15 @@
 use anyhow::{Result, bail};
 use tributary_launcher::Federation;
 
-use super::Scene;
+use super::DemoContext;
 
 /// Policy edit that turns approvals off, because the demo runs unattended.
 const APPROVAL: (&str, &str) = ("required = true", "required = false");
 
 /// Sets up the aggregator, enrols every agency and starts everything.
-pub fn run(scene: &Scene<'_>) -> Result<Federation> {
+pub fn run(scene: &DemoContext<'_>) -> Result<Federation> {
     let (out, job, trainer) = (scene.out, scene.job, scene.args.trainer.name());
-    let mut federation = Federation::begin(scene.programs, out.root(), &out.logs(), trainer, &[])?;
+    let mut federation = Federation::launch(scene.programs, out.root(), &out.logs(), trainer, &[])?;
     println!("  the aggregator listens on {}", federation.aggregator.url());
     // Lower the example policy's minimum number of survivors if the job has a lower one.
     let floor = format!("min_survivors = {}", job.survivor_floor.min(5));

@@ -5,14 +5,14 @@ use std::process::Command;
 use anyhow::{Result, bail};
 use tributary_launcher::call;
 
-use super::Scene;
+use super::DemoContext;
 
 /// Files that the results folder must hold afterwards.
 const RESULTS: [&str; 5] =
     ["model.safetensors", "summary.json", "privacy-statement.json", "rounds.jsonl", "report.html"];
 
 /// Runs `simulate finish` and checks that everything is there.
-pub fn simulate(scene: &Scene<'_>) -> Result<()> {
+pub fn simulate(scene: &DemoContext<'_>) -> Result<()> {
     let out = scene.out;
     let mut command = Command::new(scene.programs.join("simulate"));
     command.arg("finish");

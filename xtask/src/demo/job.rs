@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use toml::{Table, Value};
-use tributary_launcher::least_survivors;
+use tributary_launcher::min_allowed_survivors;
 
 /// The default of `min_survivors` in a job file.
 const DEFAULT_FLOOR: i64 = 5;
@@ -69,7 +69,7 @@ struct Training {
 
 /// Returns the smallest `min_survivors` that the protocol allows, capped at the default of 5.
 fn lowest_floor(agencies: usize) -> i64 {
-    (least_survivors(agencies) as i64).min(DEFAULT_FLOOR)
+    (min_allowed_survivors(agencies) as i64).min(DEFAULT_FLOOR)
 }
 
 fn section<'a>(table: &'a mut Table, name: &str) -> Result<&'a mut Table> {

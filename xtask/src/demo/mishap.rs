@@ -2,7 +2,7 @@
 
 /// The plan: one node dies at about 40 % of the rounds and returns 15 % later.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mishap {
+pub struct CrashPlan {
     /// The agency whose node is killed.
     pub victim: String,
     /// Finished rounds when it is killed and when it is started again: as planned, and then as it happened.
@@ -21,7 +21,7 @@ pub enum Action {
     Restart,
 }
 
-impl Mishap {
+impl CrashPlan {
     /// A plan for these agencies (largest first) and rounds; none if a round could not survive
     /// the loss of one agency, or if there are too few rounds to see it leave and return.
     ///
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn kills_once_and_restarts_once() {
-        let mut mishap = Mishap::plan(&agencies(10), 200).unwrap();
+        let mut mishap = CrashPlan::plan(&agencies(10), 200).unwrap();
         assert_eq!(mishap.victim, "a8");
         let actions: Vec<_> =
             (0..=200).filter_map(|round| Some((round, mishap.due(round)?))).collect();
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn skipped_rounds_do_not_skip_actions() {
-        let mut mishap = Mishap::plan(&agencies(5), 20).unwrap();
+        let mut mishap = CrashPlan::plan(&agencies(5), 20).unwrap();
         assert_eq!(mishap.due(1), None);
         assert_eq!(mishap.due(19), Some(Action::Kill));
         assert_eq!((mishap.done, mishap.kill_at), (Some(Action::Kill), 19));
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn too_few_agencies_or_rounds_mean_no_mishap() {
-        assert_eq!(Mishap::plan(&agencies(4), 200), None);
-        assert_eq!(Mishap::plan(&agencies(10), 7), None);
-        let plan = Mishap::plan(&agencies(10), 8).unwrap();
+        assert_eq!(CrashPlan::plan(&agencies(4), 200), None);
+        assert_eq!(CrashPlan::plan(&agencies(10), 7), None);
+        let plan = CrashPlan::plan(&agencies(10), 8).unwrap();
         assert!(plan.kill_at < plan.restart_at && plan.restart_at < 8);
     }
 }

@@ -32,7 +32,7 @@ use job::DemoJob;
 use output::Output;
 
 /// The introduction, which lists the steps and their durations.
-const WHAT: &str = "\
+const INTRODUCTION: &str = "\
 Ten agencies are going to train one model on this machine, with real processes and differential privacy:
   1. data      public flights, through pip           a quarter of a minute, the first time
   2. build     aggregator, agency-node, simulate     some minutes, the first time
@@ -92,7 +92,7 @@ impl Profile {
 /// Runs the demo.
 pub fn run(repo: &Repo, args: &DemoArgs) -> Result<()> {
     let mut phases = Phases::start();
-    println!("{WHAT}");
+    println!("{INTRODUCTION}");
     let out = Output::prepare(&repo.root().join(&args.out))?;
     setup::run(repo, &Plan { libtorch: false, data: true })?;
     phases.end("setup");
@@ -103,8 +103,8 @@ pub fn run(repo: &Repo, args: &DemoArgs) -> Result<()> {
     let template = files::read_text(&repo.demo_job())?;
     let job = DemoJob::new(&template, args.rounds, args.agencies)?;
     let data = repo.flights();
-    let scene = Scene { out: &out, data: &data, programs: &programs, job: &job, args };
-    scene.play(&mut phases)?;
+    let scene = DemoContext { out: &out, data: &data, programs: &programs, job: &job, args };
+    scene.run(&mut phases)?;
     if args.open {
         showcase::visit(&programs, &data, &out.path("portal"))?;
     }
@@ -112,7 +112,7 @@ pub fn run(repo: &Repo, args: &DemoArgs) -> Result<()> {
 }
 
 /// Everything that a run needs once binaries and data are there.
-pub struct Scene<'a> {
+pub struct DemoContext<'a> {
     /// The results folder.
     pub out: &'a Output,
     /// The prepared data.
@@ -125,9 +125,9 @@ pub struct Scene<'a> {
     pub args: &'a DemoArgs,
 }
 
-impl Scene<'_> {
+impl DemoContext<'_> {
     /// Enrols, trains, stops and reports.
-    pub fn play(&self, phases: &mut Phases) -> Result<()> {
+    pub fn run(&self, phases: &mut Phases) -> Result<()> {
         ui::heading("Enrol");
         self.out.write("job.toml", &self.job.text)?;
         let mut federation = enrol::run(self)?;
@@ -176,7 +176,7 @@ impl Phases {
     }
 
     /// Duration of a phase; zero if it has not ended.
-    pub fn of(&self, phase: &str) -> Duration {
+    pub fn duration(&self, phase: &str) -> Duration {
         self.seconds.get(phase).copied().unwrap_or_default()
     }
 

@@ -6,15 +6,15 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use tributary_flights::files;
 
-use super::mishap::Mishap;
-use super::{Phases, Scene};
+use super::mishap::CrashPlan;
+use super::{DemoContext, Phases};
 use crate::support::ui;
 
 /// Largest distance to the pooled model that the main job may have.
-const NEAR_POOLED: f64 = 0.02;
+const MAX_AUC_GAP: f64 = 0.02;
 
 /// Largest epsilon of the main job.
-const EPSILON: f64 = 2.0;
+const MAX_EPSILON: f64 = 2.0;
 
 /// The part of `summary.json` that is printed.
 #[derive(Debug, Deserialize)]
@@ -33,12 +33,12 @@ struct Summary {
 }
 
 /// Prints the summary of a run.
-pub fn print(scene: &Scene<'_>, phases: &Phases, mishap: Option<&Mishap>) -> Result<()> {
+pub fn print(scene: &DemoContext<'_>, phases: &Phases, mishap: Option<&CrashPlan>) -> Result<()> {
     let path = scene.out.path("summary.json");
     let text = files::read_text(&path)?;
     let summary: Summary = serde_json::from_str(&text)
         .with_context(|| format!("{} is not as expected", path.display()))?;
-    println!("{}", summary.tell(scene.job.agencies.len(), mishap));
+    println!("{}", summary.describe(scene.job.agencies.len(), mishap));
     if scene.job.is_shortened {
         println!("  The run was shortened, so the main job's bar does not apply.");
     } else {
@@ -46,9 +46,11 @@ pub fn print(scene: &Scene<'_>, phases: &Phases, mishap: Option<&Mishap>) -> Res
     }
     println!("\n  Time");
     for phase in ["setup", "build", "enrol", "train", "finish"] {
-        println!("    {phase:10} {}", ui::seconds(phases.of(phase)));
+        println!("    {phase:10} {}", ui::seconds(phases.duration(phase)));
     }
-    let run = ui::seconds(phases.of("enrol") + phases.of("train") + phases.of("finish"));
+    let run = ui::seconds(
+        phases.duration("enrol") + phases.duration("train") + phases.duration("finish"),
+    );
     println!("    total      {} ({run} after the build)", ui::seconds(phases.total()));
     println!(
         "\n  Results: {}\n    \
@@ -65,7 +67,7 @@ impl Summary {
         silos.max_by(|(_, a), (_, b)| a.total_cmp(b))
     }
 
-    fn tell(&self, agencies: usize, mishap: Option<&Mishap>) -> String {
+    fn describe(&self, agencies: usize, mishap: Option<&CrashPlan>) -> String {
         let mut lines = vec![format!(
             "  {agencies} agencies trained one model in {} secure rounds; no row left its agency.",
             self.survivors.len()
@@ -91,13 +93,14 @@ impl Summary {
             None => format!("\n  Privacy: none promised (mode {})", self.mode),
         });
         lines.extend(self.remarks.iter().map(|remark| format!("  Note: {remark}")));
-        lines.extend(mishap.map(|mishap| self.tell_mishap(mishap)));
+        lines.extend(mishap.map(|mishap| self.describe_crash(mishap)));
         lines.join("\n")
     }
 
-    fn tell_mishap(&self, mishap: &Mishap) -> String {
-        let Mishap { victim: agency, kill_at: killed_after, restart_at: restarted_after, .. } =
-            mishap;
+    fn describe_crash(&self, mishap: &CrashPlan) -> String {
+        let CrashPlan {
+            victim: agency, kill_at: killed_after, restart_at: restarted_after, ..
+        } = mishap;
         let absent = self.survivors.iter().filter(|round| !round.contains(agency));
         let is_back = self.survivors.last().is_some_and(|round| round.contains(agency));
         let back = if is_back { "it is in the last one" } else { "it is NOT in the last one" };
@@ -109,16 +112,16 @@ impl Summary {
     }
 
     fn verdict(&self) -> String {
-        let private = self.epsilon.is_some_and(|epsilon| epsilon <= EPSILON);
+        let private = self.epsilon.is_some_and(|epsilon| epsilon <= MAX_EPSILON);
         let near = self.pooled_test_auc - self.test_auc;
         let above = self.best_silo().is_some_and(|(_, best)| self.test_auc > best);
         let word = |met: bool| if met { "met   " } else { "MISSED" };
         format!(
-            "\n  The bar of the main job\n    {} epsilon at most {EPSILON}\n    \
-             {} within {NEAR_POOLED} of the pooled model (distance {near:.4})\n    \
+            "\n  The bar of the main job\n    {} epsilon at most {MAX_EPSILON}\n    \
+             {} within {MAX_AUC_GAP} of the pooled model (distance {near:.4})\n    \
              {} above the best single agency",
             word(private),
-            word(near <= NEAR_POOLED),
+            word(near <= MAX_AUC_GAP),
             word(above)
         )
     }
@@ -142,8 +145,8 @@ mod tests {
 
     #[test]
     fn tells_the_mishap_from_the_record() {
-        let mishap = Mishap { victim: "wn".into(), kill_at: 1, restart_at: 2, done: None };
-        let text = summary(0.74).tell(2, Some(&mishap));
+        let mishap = CrashPlan { victim: "wn".into(), kill_at: 1, restart_at: 2, done: None };
+        let text = summary(0.74).describe(2, Some(&mishap));
         assert!(text.contains("1 rounds went on without it, it is in the last one"), "{text}");
         assert!(text.contains("best single agency (ua)") && text.contains("1.900"), "{text}");
         assert!(text.contains("Note: it is miscalibrated"), "{text}");
@@ -157,6 +160,6 @@ mod tests {
         assert_eq!(summary(0.729).verdict().matches("MISSED").count(), 2);
         let open = Summary { epsilon: None, ..summary(0.74) };
         assert_eq!(open.verdict().matches("MISSED").count(), 1);
-        assert!(open.tell(2, None).contains("none promised"));
+        assert!(open.describe(2, None).contains("none promised"));
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use tempfile::TempDir;
-use tributary_launcher::running_below;
+use tributary_launcher::processes_mentioning;
 
 use super::*;
 
@@ -76,14 +76,14 @@ impl Stage {
 
     fn play(&self) -> Result<()> {
         let data = self.dir.path().join("data");
-        let scene = Scene {
+        let scene = DemoContext {
             out: &self.out,
             data: &data,
             programs: self.dir.path(),
             job: &self.job,
             args: &self.args,
         };
-        scene.play(&mut Phases::start())
+        scene.run(&mut Phases::start())
     }
 
     fn failure(&self) -> String {
@@ -122,7 +122,7 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
         assert!(!stage.out.path(secret).exists(), "{secret} is left behind");
     }
     assert!(stage.out.path("run/record").is_file());
-    assert!(running_below(stage.dir.path()).is_empty(), "left running");
+    assert!(processes_mentioning(stage.dir.path()).is_empty(), "left running");
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_node_that_dies_is_named_with_its_log() {
     let stage = Stage::new("node dies");
     let error = stage.failure();
     assert!(error.contains("the node of ev") && error.contains("budget exhausted"), "{error}");
-    assert!(running_below(stage.dir.path()).is_empty(), "left running");
+    assert!(processes_mentioning(stage.dir.path()).is_empty(), "left running");
 }
 
 #[test]

@@ -6,8 +6,8 @@ use anyhow::Result;
 use indicatif::ProgressBar;
 use tributary_launcher::{Federation, JobStatus, State};
 
-use super::Scene;
-use super::mishap::{Action, Mishap};
+use super::DemoContext;
+use super::mishap::{Action, CrashPlan};
 use crate::support::watch::Watch;
 use crate::support::{interrupt, ui};
 
@@ -18,9 +18,13 @@ const POLL: Duration = Duration::from_millis(150);
 const STALL: Duration = Duration::from_secs(180);
 
 /// Watches until the job is done; returns the crash plan, if it was carried out.
-pub fn watch(federation: &mut Federation, job: &str, scene: &Scene<'_>) -> Result<Option<Mishap>> {
+pub fn watch(
+    federation: &mut Federation,
+    job: &str,
+    scene: &DemoContext<'_>,
+) -> Result<Option<CrashPlan>> {
     let (rounds, agencies) = (scene.job.rounds, &scene.job.agencies);
-    let mut mishap = Mishap::plan(agencies, rounds).filter(|_| !scene.args.no_kill);
+    let mut mishap = CrashPlan::plan(agencies, rounds).filter(|_| !scene.args.no_kill);
     println!("  job {job}: {rounds} rounds, {} agencies", agencies.len());
     let (bar, mut watch) = (ui::steps_bar("rounds", rounds.into()), Watch::new(job, STALL));
     loop {

@@ -38,18 +38,18 @@ pub fn make(
     let architecture = architecture.trim();
     let tree = out.join(package.name);
     files::remove_folder(&tree)?;
-    let lay = Tree { root: &tree, deploy: repo.root().join("deploy") };
+    let staging = Tree { root: &tree, deploy: repo.root().join("deploy") };
     let mut needed = Vec::new();
     for name in package.programs {
         let program = programs.path(name)?;
         needed.push(glibc(&program)?);
-        lay.program(name, &program)?;
+        staging.program(name, &program)?;
     }
     if let Some(trainer) = programs.trainer().filter(|_| package.trainer) {
-        lay.install(&trainer, &format!("usr/bin/{TRAINER}"), 0o755)?;
+        staging.install(&trainer, &format!("usr/bin/{TRAINER}"), 0o755)?;
     }
-    lay.documents(repo, package)?;
-    lay.unit(package)?;
+    staging.documents(repo, package)?;
+    staging.unit(package)?;
 
     let minor = |version: &String| version.rsplit('.').next().and_then(|m| m.parse::<u32>().ok());
     let glibc = needed.iter().max_by_key(|version| minor(version)).context("no program")?;
@@ -63,9 +63,9 @@ pub fn make(
         ("@STATE@", package.state),
         ("@UNIT@", package.unit),
     ];
-    lay.filled(package.control, "DEBIAN/control", 0o644, &values)?;
+    staging.install_template(package.control, "DEBIAN/control", 0o644, &values)?;
     for script in ["postinst", "prerm", "postrm"] {
-        lay.filled(script, &format!("DEBIAN/{script}"), 0o755, &values)?;
+        staging.install_template(script, &format!("DEBIAN/{script}"), 0o755, &values)?;
     }
 
     let file = out.join(format!("{}_{version}_{architecture}.deb", package.name));
@@ -95,8 +95,9 @@ impl Tree<'_> {
         }
         let pages = self.folder("usr/share/man/man1")?;
         capture(Command::new(program).arg("man").arg("--out").arg(&pages))?;
-        for page in
-            files::below(&pages)?.iter().filter(|page| page.extension().is_some_and(|e| e == "1"))
+        for page in files::list_recursively(&pages)?
+            .iter()
+            .filter(|page| page.extension().is_some_and(|e| e == "1"))
         {
             compress(page, &page.with_extension("1.gz"))?;
             fs::remove_file(page).with_context(|| format!("cannot remove {}", page.display()))?;
@@ -112,7 +113,7 @@ impl Tree<'_> {
         for page in [package.guide, "operations.md", "notices.md"] {
             self.install(&repo.root().join("docs").join(page), &format!("{folder}/{page}"), 0o644)?;
         }
-        for page in files::below(&repo.root().join("docs").join(package.pages))? {
+        for page in files::list_recursively(&repo.root().join("docs").join(package.pages))? {
             let name = page.file_name().unwrap_or_default().to_string_lossy();
             self.install(&page, &format!("{folder}/{}/{name}", package.pages), 0o644)?;
         }
@@ -136,7 +137,13 @@ impl Tree<'_> {
     }
 
     /// Installs a template from `deploy/debian` with its placeholders replaced.
-    fn filled(&self, from: &str, to: &str, mode: u32, values: &[(&str, &str)]) -> Result<()> {
+    fn install_template(
+        &self,
+        from: &str,
+        to: &str,
+        mode: u32,
+        values: &[(&str, &str)],
+    ) -> Result<()> {
         let template = files::read_text(&self.deploy.join("debian").join(from))?;
         let text = values.iter().fold(template, |text, (place, value)| text.replace(place, value));
         self.write(to, text.as_bytes(), mode)
@@ -152,7 +159,7 @@ impl Tree<'_> {
         files::make_folder(path.parent().unwrap_or(self.root))?;
         files::write(&path, bytes)?;
         let set = fs::set_permissions(&path, fs::Permissions::from_mode(mode));
-        set.with_context(|| files::cannot("write", &path))
+        set.with_context(|| files::failure_context("write", &path))
     }
 
     fn folder(&self, name: &str) -> Result<PathBuf> {

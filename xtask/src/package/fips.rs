@@ -41,7 +41,7 @@ pub fn with_module(build: &mut Command) {
 /// # Errors
 /// If it is not in FIPS mode.
 pub fn version(program: &Path) -> Result<String> {
-    let said = capture(Command::new(program).arg("--version"))?.trim().to_owned();
-    ensure!(said.contains("FIPS mode"), "{} is not in FIPS mode: {said}", program.display());
-    Ok(said)
+    let output = capture(Command::new(program).arg("--version"))?.trim().to_owned();
+    ensure!(output.contains("FIPS mode"), "{} is not in FIPS mode: {output}", program.display());
+    Ok(output)
 }

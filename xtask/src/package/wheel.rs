@@ -30,7 +30,7 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
     let advice = "pip made no wheel; it needs a package index that has maturin (PIP_INDEX_URL names another one)";
     show(&mut pip).context(advice)?;
     let is_wheel = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "whl");
-    let made = files::below(&work)?.into_iter().find(is_wheel);
+    let made = files::list_recursively(&work)?.into_iter().find(is_wheel);
     let made =
         made.with_context(|| format!("pip succeeded but left no wheel in {}", work.display()))?;
     let kept = out.join(made.file_name().unwrap_or_default());

@@ -13,30 +13,33 @@ use crate::support::command::capture;
 use crate::support::repo::Repo;
 
 /// Environment variable that names the browser for the web tests.
-const NAMED: &str = "TRIBUTARY_CHROMIUM";
+const BROWSER_VARIABLE: &str = "TRIBUTARY_CHROMIUM";
 
 /// Installs the tools that only `--all` needs: Chromium, for the test of the web pages, Node.js, promtool, Helm, R and
 /// an S3 server.
-pub fn bring_for_long_tests() {
-    if std::env::var_os(NAMED).is_none() && !runs("chromium", &["--version"]) {
-        bring("Chromium, for the test of the web pages", &["chromium"]);
+pub fn install_for_long_tests() {
+    if std::env::var_os(BROWSER_VARIABLE).is_none() && !runs("chromium", &["--version"]) {
+        install_if_possible("Chromium, for the test of the web pages", &["chromium"]);
     }
     if !runs("npm", &["--version"]) {
-        bring("Node.js, for the provider in the tests of sign-in", &["nodejs", "npm"]);
+        install_if_possible(
+            "Node.js, for the provider in the tests of sign-in",
+            &["nodejs", "npm"],
+        );
     }
     if let Ok(repo) = Repo::locate() {
-        bring_tools(repo.root());
+        install_tools(repo.root());
     }
 }
 
 /// Installs promtool, R, Helm and SeaweedFS into `target/tools/bin`, for the tests of alerts, the R guide, charts and
 /// buckets. Debian lacks the last two, and may have promtool only in the server's package, which would start a service
 /// if installed.
-fn bring_tools(root: &Path) {
+fn install_tools(root: &Path) {
     let tools = root.join("target").join("tools");
-    bring_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
-    bring_from_conda(&tools, "Rscript", "--version", &["r-base", "r-jsonlite"]);
-    bring_s3_server(root);
+    install_from_conda(&tools, "helm", "--help", &["kubernetes-helm"]);
+    install_from_conda(&tools, "Rscript", "--version", &["r-base", "r-jsonlite"]);
+    install_s3_server(root);
     if lacks(&tools, "promtool", "--version") {
         let unpacked = unpack("promtool", &tools).or_else(|_| unpack("prometheus", &tools));
         if let Err(problem) = unpacked.and_then(|()| link(&tools, "usr/bin/promtool")) {
@@ -46,8 +49,8 @@ fn bring_tools(root: &Path) {
 }
 
 /// Installs actionlint, which checks the release workflow, into `target/tools/bin`.
-pub fn bring_workflow_linter(root: &Path) {
-    bring_from_conda(
+pub fn install_workflow_linter(root: &Path) {
+    install_from_conda(
         &root.join("target").join("tools"),
         "actionlint",
         "--version",
@@ -56,8 +59,8 @@ pub fn bring_workflow_linter(root: &Path) {
 }
 
 /// Installs SeaweedFS, a server that speaks S3, into `target/tools/bin`.
-pub fn bring_s3_server(root: &Path) {
-    bring_from_conda(&root.join("target").join("tools"), "weed", "version", &["seaweedfs"]);
+pub fn install_s3_server(root: &Path) {
+    install_from_conda(&root.join("target").join("tools"), "weed", "version", &["seaweedfs"]);
 }
 
 /// Whether a tool is neither in `tools/bin` nor on the `PATH`. It must exit with success when called with `flag`.
@@ -66,7 +69,7 @@ fn lacks(tools: &Path, tool: &str, flag: &str) -> bool {
 }
 
 /// Installs a missing tool from conda-forge. This needs micromamba.
-fn bring_from_conda(tools: &Path, tool: &str, flag: &str, packages: &[&str]) {
+fn install_from_conda(tools: &Path, tool: &str, flag: &str, packages: &[&str]) {
     if !lacks(tools, tool, flag) {
         return;
     }
@@ -97,7 +100,7 @@ fn link(tools: &Path, program: &str) -> Result<()> {
 }
 
 /// Installs PostgreSQL and PgBouncer for the tests of database datasets. Returns whether both are available.
-pub fn bring_databases() -> bool {
+pub fn install_databases() -> bool {
     let are_there = || {
         let initdb = Path::new("/usr/lib/postgresql").is_dir() || runs("initdb", &["--version"]);
         let pool = Path::new("/usr/sbin/pgbouncer").is_file() || runs("pgbouncer", &["--version"]);
@@ -106,7 +109,7 @@ pub fn bring_databases() -> bool {
     if are_there() {
         return true;
     }
-    bring(
+    install_if_possible(
         "PostgreSQL and PgBouncer, for the tests of queries as datasets",
         &["postgresql", "pgbouncer"],
     );
@@ -114,14 +117,17 @@ pub fn bring_databases() -> bool {
 }
 
 /// Installs rsyslog with TLS for the notification tests.
-pub fn bring_syslog() {
+pub fn install_syslog() {
     if !runs("dpkg", &["--status", "rsyslog-gnutls"]) {
-        bring("rsyslog, for the test of notifications", &["rsyslog", "rsyslog-gnutls"]);
+        install_if_possible(
+            "rsyslog, for the test of notifications",
+            &["rsyslog", "rsyslog-gnutls"],
+        );
     }
 }
 
 /// Installs packages if this process runs as root on Debian.
-fn bring(what: &str, packages: &[&str]) {
+fn install_if_possible(what: &str, packages: &[&str]) {
     if !(is_root() && is_debian()) {
         println!("  not installed: {what}, which may be skipped");
         return;

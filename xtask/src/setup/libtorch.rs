@@ -15,7 +15,7 @@ use crate::support::repo::Repo;
 
 /// The result of searching for libtorch.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum Installation {
     /// The user's own installation, named by `LIBTORCH` now or at an earlier set-up.
     Own(PathBuf),
     /// Made by an earlier set-up.
@@ -26,19 +26,19 @@ pub enum Found {
 
 /// Looks for libtorch and changes nothing. Fails if `LIBTORCH` names something unusable, or if
 /// there is none and this platform has no automatic one.
-pub fn find(repo: &Repo) -> Result<Found> {
+pub fn find(repo: &Repo) -> Result<Installation> {
     if let Some(own) = own_libtorch(env::var_os("LIBTORCH").map(PathBuf::from), repo)? {
-        return Ok(Found::Own(own));
+        return Ok(Installation::Own(own));
     }
     if let Some(own) = linked_earlier(repo) {
-        return Ok(Found::Own(own));
+        return Ok(Installation::Own(own));
     }
     let home = home(repo);
     if fs::read_to_string(home.join(STAMP)).is_ok_and(|text| text == stamp()) {
-        return Ok(Found::Cached(home));
+        return Ok(Installation::Cached(home));
     }
     if cfg!(all(target_os = "linux", target_arch = "x86_64")) {
-        return Ok(Found::Missing);
+        return Ok(Installation::Missing);
     }
     bail!(
         "libtorch can be fetched automatically on x86-64 Linux only: set LIBTORCH to an unpacked \
@@ -48,9 +48,9 @@ pub fn find(repo: &Repo) -> Result<Found> {
 }
 
 /// Makes libtorch if it is missing and points the repository's link at it.
-pub fn ensure(repo: &Repo, found: Found) -> Result<()> {
+pub fn ensure(repo: &Repo, found: Installation) -> Result<()> {
     let home = match found {
-        Found::Own(path) => {
+        Installation::Own(path) => {
             println!(
                 "  libtorch: {} (your own; unset LIBTORCH and remove {} to have one fetched)",
                 path.display(),
@@ -58,14 +58,14 @@ pub fn ensure(repo: &Repo, found: Found) -> Result<()> {
             );
             path
         }
-        Found::Cached(path) => {
+        Installation::Cached(path) => {
             println!("  libtorch: {} (ready)", path.display());
             path
         }
-        Found::Missing => {
+        Installation::Missing => {
             let lock = repo.cache().lock()?;
             // Another set-up may have made it while this one waited.
-            if !matches!(find(repo)?, Found::Cached(_)) {
+            if !matches!(find(repo)?, Installation::Cached(_)) {
                 assemble::make(&home(repo), &repo.cache().path().join("libtorch.partial"))?;
             }
             drop(lock);

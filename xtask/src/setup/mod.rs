@@ -55,7 +55,7 @@ pub struct Plan {
 pub fn run(repo: &Repo, plan: &Plan) -> Result<()> {
     ui::heading("Set-up");
     let libtorch = if plan.libtorch { Some(libtorch::find(repo)?) } else { None };
-    let fetches_libtorch = matches!(libtorch, Some(libtorch::Found::Missing));
+    let fetches_libtorch = matches!(libtorch, Some(libtorch::Installation::Missing));
     let fetches_data =
         plan.data && tributary_flights::needs_download(repo.cache(), &repo.flights());
     prerequisites::check(fetches_libtorch || fetches_data)?;

@@ -18,7 +18,7 @@ pub struct Venv<'a> {
     /// Files of requirements.
     pub requirements: &'a [PathBuf],
     /// An additional package that is installed without its dependencies.
-    pub alone: Option<&'a str>,
+    pub no_deps_package: Option<&'a str>,
     /// Python code that succeeds if the packages are installed.
     pub probe: &'a str,
 }
@@ -32,7 +32,7 @@ impl Venv<'_> {
         run: impl Fn(&str, &mut Command) -> Result<()>,
     ) -> Result<PathBuf> {
         let wanted = self.requirements.iter().map(|file| files::read_text(file));
-        let wanted = wanted.collect::<Result<String>>()? + self.alone.unwrap_or_default();
+        let wanted = wanted.collect::<Result<String>>()? + self.no_deps_package.unwrap_or_default();
         let (python, stamp) = (folder.join("bin/python"), folder.join(STAMP));
         if files::read_text(&stamp).is_ok_and(|installed| installed == wanted)
             && capture(Command::new(&python).args(["-c", self.probe])).is_ok()
@@ -50,7 +50,7 @@ impl Venv<'_> {
             let alone = |package| {
                 run("alone", Command::new(&python).args(pip).args(["--no-deps", package]))
             };
-            self.alone.map_or(Ok(()), alone)
+            self.no_deps_package.map_or(Ok(()), alone)
         };
         install().context(format!(
             "cannot install {name}; it needs Python 3.11 or newer with `venv` (Debian: python3-venv) and a package index \

@@ -3,13 +3,13 @@
 //! A category with a dozen values takes one byte per record instead of four. For three million records and ten
 //! categories, that is 30 MB instead of 120.
 
-use super::pieces::Pieces;
+use super::chunked::ChunkedRows;
 
 /// A growable list of optional codes, each below a limit that is fixed in advance.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Codes {
     /// One row per code: the code plus one in little-endian bytes, or 0 if it is missing.
-    bytes: Pieces<u8>,
+    bytes: ChunkedRows<u8>,
     /// Bytes of a code: 1, 2 or 4.
     width: usize,
     len: usize,
@@ -23,7 +23,7 @@ impl Codes {
             0x100..=0xffff => 2,
             _ => 4,
         };
-        Self { bytes: Pieces::new(width), width, len: 0 }
+        Self { bytes: ChunkedRows::new(width), width, len: 0 }
     }
 
     /// Appends a code, or none.
@@ -77,7 +77,7 @@ mod tests {
         let code = |at: usize| (!at.is_multiple_of(3)).then_some((at % 199) as u32);
         (0..2 * CODES + 5).for_each(|at| codes.push(code(at)));
         codes.shrink();
-        assert_eq!((codes.len(), codes.bytes.number()), (2 * CODES + 5, 3));
+        assert_eq!((codes.len(), codes.bytes.chunk_count()), (2 * CODES + 5, 3));
         for at in [0, 1, CODES - 1, CODES, CODES + 1, 2 * CODES + 4] {
             assert_eq!(codes.get(at), code(at), "{at}");
         }

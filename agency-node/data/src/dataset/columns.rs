@@ -12,12 +12,12 @@ pub struct TableId(u64);
 /// The columns of a dataset in specification order. A block feature is expanded to its individual columns.
 pub struct Columns<'a> {
     data: &'a Dataset,
-    places: Vec<Place>,
+    locations: Vec<ColumnLocation>,
 }
 
 /// The storage location of a column.
 #[derive(Debug, Clone, Copy)]
-enum Place {
+enum ColumnLocation {
     /// An index into the standardised numeric features.
     Number(usize),
     /// An index into the plain inputs.
@@ -45,26 +45,28 @@ impl Dataset {
         let mut places = Vec::new();
         for feature in &self.features {
             match feature {
-                Feature::Numeric => places.extend(numbers.next().map(Place::Number)),
+                Feature::Numeric => places.extend(numbers.next().map(ColumnLocation::Number)),
                 Feature::Plain(width) => {
-                    places.extend(plain.by_ref().take(*width).map(Place::Plain));
+                    places.extend(plain.by_ref().take(*width).map(ColumnLocation::Plain));
                 }
-                Feature::Category(_) => places.extend(categories.next().map(Place::Category)),
+                Feature::Category(_) => {
+                    places.extend(categories.next().map(ColumnLocation::Category))
+                }
             }
         }
-        Columns { data: self, places }
+        Columns { data: self, locations: places }
     }
 }
 
 impl Columns<'_> {
     /// Number of columns.
     pub fn len(&self) -> usize {
-        self.places.len()
+        self.locations.len()
     }
 
     /// Returns whether there are no columns.
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.locations.is_empty()
     }
 
     /// Returns a number scaled by its public bounds, or a category's index in the job's list. Returns NaN if the value
@@ -74,10 +76,10 @@ impl Columns<'_> {
     /// If there is no such record.
     pub fn cell(&self, row: u32, column: usize) -> f32 {
         let row = row as usize;
-        match self.places.get(column) {
-            Some(Place::Number(at)) => self.data.numerics.row(row)[*at],
-            Some(Place::Plain(at)) => self.data.plain.row(row).at(*at),
-            Some(Place::Category(at)) => {
+        match self.locations.get(column) {
+            Some(ColumnLocation::Number(at)) => self.data.numerics.row(row)[*at],
+            Some(ColumnLocation::Plain(at)) => self.data.plain.row(row).at(*at),
+            Some(ColumnLocation::Category(at)) => {
                 let code = self.data.categories.get(row * self.data.category_count + at);
                 code.map_or(f32::NAN, |code| code as f32)
             }
@@ -88,11 +90,11 @@ impl Columns<'_> {
 
 impl Row<'_> {
     /// Returns the input at this index.
-    fn at(self, place: usize) -> f32 {
+    fn at(self, index: usize) -> f32 {
         match self {
-            Self::Dense(all) => all[place],
+            Self::Dense(all) => all[index],
             Self::Sparse((places, values)) => {
-                places.binary_search(&(place as u32)).map_or(0.0, |at| values[at])
+                places.binary_search(&(index as u32)).map_or(0.0, |at| values[at])
             }
         }
     }

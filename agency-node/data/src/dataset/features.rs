@@ -44,20 +44,24 @@ impl Dataset {
     /// As [`Dataset::features`].
     pub fn add_sparse_features(&self, rows: &[u32], norm: &Normalisation, out: &mut SparseRows) {
         for row in rows {
-            self.write(*row as usize, norm, &mut Sparse { out, through: 0 });
-            out.end();
+            self.write(*row as usize, norm, &mut Sparse { out, offset: 0 });
+            out.finish_row();
         }
     }
 
     fn write(&self, row: usize, norm: &Normalisation, out: &mut impl Output) {
         let (numerics, inputs) = (self.numerics.row(row), self.plain.row(row));
-        let as_it_is = norm.mean.len() < self.numeric_count;
+        let skips_standardisation = norm.mean.len() < self.numeric_count;
         let (mut numeric, mut plain, mut category) = (0, 0, row * self.category_count);
         for feature in &self.features {
             match feature {
                 Feature::Numeric => {
                     let cell = numerics[numeric];
-                    out.number(if as_it_is { cell } else { standardised(cell, numeric, norm) });
+                    out.number(if skips_standardisation {
+                        cell
+                    } else {
+                        standardised(cell, numeric, norm)
+                    });
                     numeric += 1;
                 }
                 Feature::Plain(width) => {
@@ -66,7 +70,7 @@ impl Dataset {
                 }
                 Feature::Category(width) => {
                     let index = self.categories.get(category).map(|index| index as usize);
-                    out.one_of(*width, index.filter(|index| index < width));
+                    out.one_hot(*width, index.filter(|index| index < width));
                     category += 1;
                 }
             }
@@ -91,7 +95,7 @@ trait Output {
     fn inputs(&mut self, from: Row<'_>, range: Range<usize>);
 
     /// Appends a one-hot vector, which is all zeros if `index` is `None`.
-    fn one_of(&mut self, width: usize, index: Option<usize>);
+    fn one_hot(&mut self, width: usize, index: Option<usize>);
 }
 
 impl Output for Vec<f32> {
@@ -103,7 +107,7 @@ impl Output for Vec<f32> {
         from.write(range, self);
     }
 
-    fn one_of(&mut self, width: usize, index: Option<usize>) {
+    fn one_hot(&mut self, width: usize, index: Option<usize>) {
         let start = self.len();
         self.resize(start + width, 0.0);
         if let Some(index) = index {
@@ -116,25 +120,25 @@ impl Output for Vec<f32> {
 struct Sparse<'a> {
     out: &'a mut SparseRows,
     /// Number of inputs written so far, including zeros.
-    through: usize,
+    offset: usize,
 }
 
 impl Output for Sparse<'_> {
     fn number(&mut self, value: f32) {
-        self.out.add(self.through, &[value]);
-        self.through += 1;
+        self.out.extend_dense(self.offset, &[value]);
+        self.offset += 1;
     }
 
     fn inputs(&mut self, from: Row<'_>, range: Range<usize>) {
-        let before = self.through;
-        self.through += range.len();
+        let before = self.offset;
+        self.offset += range.len();
         from.write_sparse(range, before, self.out);
     }
 
-    fn one_of(&mut self, width: usize, index: Option<usize>) {
+    fn one_hot(&mut self, width: usize, index: Option<usize>) {
         if let Some(index) = index {
-            self.out.add(self.through + index, &[1.0]);
+            self.out.extend_dense(self.offset + index, &[1.0]);
         }
-        self.through += width;
+        self.offset += width;
     }
 }

@@ -3,17 +3,17 @@
 
 use std::ops::Range;
 
-use super::pieces::Pieces;
+use super::chunked::ChunkedRows;
 use crate::sparse::{SparseRow, SparseRows};
 
 /// Narrower rows always stay dense, because sparse storage would cost more than it saves.
-const LEAST_WIDTH: usize = 64;
+const MIN_SPARSE_WIDTH: usize = 64;
 
 /// Input rows of equal width.
 pub(super) struct Inputs {
     width: usize,
     /// Dense storage. A chunk is empty if its rows are in `sparse`.
-    pieces: Pieces<f32>,
+    dense: ChunkedRows<f32>,
     /// One entry per completed chunk: its sparse form, or `None` if it stays dense.
     sparse: Vec<Option<SparseRows>>,
 }
@@ -30,32 +30,32 @@ pub(super) enum Row<'a> {
 impl Inputs {
     /// Creates empty storage for rows of `width` inputs.
     pub(super) fn new(width: usize) -> Self {
-        Self { width, pieces: Pieces::new(width), sparse: Vec::new() }
+        Self { width, dense: ChunkedRows::new(width), sparse: Vec::new() }
     }
 
     /// Appends a row, which must have `width` inputs.
     pub(super) fn push(&mut self, row: &[f32]) {
-        self.pieces.push(row.iter().copied());
+        self.dense.push(row.iter().copied());
         // Only the last chunk can still grow.
-        self.pack(self.pieces.number().saturating_sub(1));
+        self.pack(self.dense.chunk_count().saturating_sub(1));
     }
 
     /// Compacts the storage after the last row.
     pub(super) fn finish(&mut self) {
-        self.pack(self.pieces.number());
-        self.pieces.shrink();
+        self.pack(self.dense.chunk_count());
+        self.dense.shrink();
     }
 
     /// Converts each of the first `complete` chunks to sparse form if at least half of its values are zero.
     fn pack(&mut self, complete: usize) {
-        while self.width >= LEAST_WIDTH && self.sparse.len() < complete {
-            let piece = self.pieces.piece_mut(self.sparse.len());
-            let others = piece.iter().filter(|value| value.to_bits() != 0).count();
-            let sparse = (others <= piece.len() / 2).then(|| {
+        while self.width >= MIN_SPARSE_WIDTH && self.sparse.len() < complete {
+            let chunk = self.dense.chunk_mut(self.sparse.len());
+            let nonzero = chunk.iter().filter(|value| value.to_bits() != 0).count();
+            let sparse = (nonzero <= chunk.len() / 2).then(|| {
                 let mut rows = SparseRows::default();
-                piece.chunks_exact(self.width).for_each(|row| rows.push(row));
+                chunk.chunks_exact(self.width).for_each(|row| rows.push(row));
                 rows.shrink();
-                *piece = Vec::new();
+                *chunk = Vec::new();
                 rows
             });
             self.sparse.push(sparse);
@@ -69,12 +69,12 @@ impl Inputs {
     pub(super) fn add_bytes(&self, row: usize, out: &mut Vec<u8>) {
         match self.row(row) {
             Row::Dense(all) => out.extend(all.iter().flat_map(|v| v.to_bits().to_le_bytes())),
-            Row::Sparse((places, values)) => {
+            Row::Sparse((indices, values)) => {
                 let start = out.len();
                 out.resize(start + self.width * size_of::<f32>(), 0);
                 let (all, _) = out[start..].as_chunks_mut();
-                for (place, value) in places.iter().zip(values) {
-                    all[*place as usize] = value.to_bits().to_le_bytes();
+                for (index, value) in indices.iter().zip(values) {
+                    all[*index as usize] = value.to_bits().to_le_bytes();
                 }
             }
         }
@@ -85,10 +85,10 @@ impl Inputs {
     /// # Panics
     /// If there is no such record.
     pub(super) fn row(&self, row: usize) -> Row<'_> {
-        let (piece, within) = self.pieces.place(row);
-        match self.sparse.get(piece) {
+        let (chunk, within) = self.dense.locate(row);
+        match self.sparse.get(chunk) {
             Some(Some(rows)) => Row::Sparse(rows.row(within)),
-            _ => Row::Dense(self.pieces.row(row)),
+            _ => Row::Dense(self.dense.row(row)),
         }
     }
 }
@@ -101,9 +101,9 @@ impl Row<'_> {
             Self::Sparse(row) => {
                 let start = out.len();
                 out.resize(start + range.len(), 0.0);
-                let (places, values) = part(row, &range);
-                for (place, value) in places.iter().zip(values) {
-                    out[start + *place as usize - range.start] = *value;
+                let (indices, values) = sparse_slice(row, &range);
+                for (index, value) in indices.iter().zip(values) {
+                    out[start + *index as usize - range.start] = *value;
                 }
             }
         }
@@ -112,17 +112,17 @@ impl Row<'_> {
     /// Appends the inputs in `range` to the current sparse row, which has `before` columns so far.
     pub(super) fn write_sparse(self, range: Range<usize>, before: usize, out: &mut SparseRows) {
         match self {
-            Self::Dense(all) => out.add(before, &all[range]),
-            Self::Sparse(row) => out.add_sparse(before, range.start, part(row, &range)),
+            Self::Dense(all) => out.extend_dense(before, &all[range]),
+            Self::Sparse(row) => out.extend_sparse(before, range.start, sparse_slice(row, &range)),
         }
     }
 }
 
 /// Returns the entries of a sparse row whose column indices are in `range`.
-fn part<'a>((places, values): SparseRow<'a>, range: &Range<usize>) -> SparseRow<'a> {
+fn sparse_slice<'a>((indices, values): SparseRow<'a>, range: &Range<usize>) -> SparseRow<'a> {
     let [start, end] =
-        [range.start, range.end].map(|end| places.partition_point(|at| (*at as usize) < end));
-    (&places[start..end], &values[start..end])
+        [range.start, range.end].map(|end| indices.partition_point(|at| (*at as usize) < end));
+    (&indices[start..end], &values[start..end])
 }
 
 #[cfg(test)]
@@ -155,10 +155,10 @@ mod tests {
                 let (mut all, mut sparse) = (vec![7.0], SparseRows::default());
                 found.write(2..width, &mut all);
                 found.write_sparse(2..width, 3, &mut sparse);
-                sparse.end();
+                sparse.finish_row();
                 let mut spread = vec![0.0; width + 1];
-                let (places, values) = sparse.row(0);
-                places.iter().zip(values).for_each(|(at, value)| spread[*at as usize] = *value);
+                let (indices, values) = sparse.row(0);
+                indices.iter().zip(values).for_each(|(at, value)| spread[*at as usize] = *value);
                 for i in 2..width {
                     let wanted = value(row, i).to_bits();
                     assert_eq!([all[i - 1], spread[i + 1]].map(f32::to_bits), [wanted; 2]);

@@ -4,16 +4,16 @@
 //! This module turns records into model inputs and into contributions to the statistics round. It must not depend on
 //! trainers, noise or peers, and its data must never be sent.
 
-mod building;
+mod builder;
+pub(crate) mod chunked;
 mod codes;
 mod columns;
+mod extra_columns;
 mod features;
 mod inputs;
 mod moments;
-mod other_cells;
-pub(crate) mod pieces;
-mod places;
 mod reading;
+mod split;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,9 +23,9 @@ use tributary_job::{LabelRange, LabelScale, Normalisation};
 
 pub use crate::error::{DATE_ADVICE, DataError};
 use crate::persons::Persons;
+use chunked::ChunkedRows;
 use codes::Codes;
 use inputs::Inputs;
-use pieces::Pieces;
 
 pub use columns::{Columns, TableId};
 pub use features::STANDARDISED_LIMIT;
@@ -40,35 +40,35 @@ pub struct Dataset {
     /// Class per record.
     labels: Codes,
     /// The follow-up time of each record. Empty unless the label is a time to an event.
-    durations: Pieces<f32>,
+    durations: ChunkedRows<f32>,
     /// `numeric_count` scaled cells per record, NaN where missing.
-    numerics: Pieces<f32>,
+    numerics: ChunkedRows<f32>,
     /// `category_count` indices per record.
     categories: Codes,
     /// The inputs that need no standardisation.
     plain: Inputs,
     /// One group index per record and sensitive attribute.
-    groups: Pieces<u8>,
+    groups: ChunkedRows<u8>,
     persons: Option<Persons>,
     /// The windows of each text, for a language model without a person column.
     texts: Option<Persons>,
-    lists: Vec<ListUse>,
+    category_coverage: Vec<CategoryCoverage>,
     /// The number of out-of-bounds cells of each feature, followed by that of a numeric label.
     clamped: Vec<u64>,
     /// The holdout split key of each record. With a person column the keys are computed while reading, and otherwise on
     /// first use, because many jobs have no holdout set.
-    places: OnceLock<Pieces<u32>>,
+    split_keys: OnceLock<ChunkedRows<u32>>,
     has_labels: bool,
     language_model: bool,
     times_to_event: bool,
     /// The range of a numeric or count label, which is stored in the last standardised cells of each record.
-    amount: Option<LabelRange>,
-    most: u64,
+    label_range: Option<LabelRange>,
+    max_records: u64,
 }
 
 /// Counts of how a category column matches the job's list of values. Missing cells are not counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ListUse {
+pub struct CategoryCoverage {
     /// Number of cells whose value is listed.
     pub listed: u64,
     /// Number of cells with an unlisted value, which is encoded as all zeros.
@@ -93,8 +93,8 @@ impl Dataset {
     }
 
     /// Returns the record limit for this kind of table. Records beyond it were not read.
-    pub fn most_records(&self) -> u64 {
-        self.most
+    pub fn max_records(&self) -> u64 {
+        self.max_records
     }
 
     /// Whether there are no records.
@@ -128,8 +128,8 @@ impl Dataset {
     }
 
     /// Returns the counts of listed and unlisted values for each category column, in specification order.
-    pub fn lists(&self) -> &[ListUse] {
-        &self.lists
+    pub fn category_coverage(&self) -> &[CategoryCoverage] {
+        &self.category_coverage
     }
 
     /// Returns the number of clamped cells for each feature in specification order, followed by that of a numeric
@@ -139,7 +139,7 @@ impl Dataset {
     }
 
     /// Counts the records in which a feature is missing. `numeric` is its index among the standardised features.
-    pub fn missing(&self, numeric: usize) -> usize {
+    pub fn count_missing(&self, numeric: usize) -> usize {
         let cell = |row: usize| self.numerics.row(row).get(numeric);
         (0..self.len()).filter(|row| cell(*row).is_some_and(|u| u.is_nan())).count()
     }
@@ -166,9 +166,9 @@ impl Dataset {
     /// Returns one record's label, encoded as in [`Dataset::labels`].
     pub fn label(&self, row: u32) -> f32 {
         let row = row as usize;
-        if let Some(range) = self.amount {
+        if let Some(range) = self.label_range {
             return self
-                .amounts(row, range)
+                .scaled_label(row, range)
                 .first()
                 .map_or(f32::NAN, |cell| range.value(*cell) as f32);
         }
@@ -183,27 +183,29 @@ impl Dataset {
     /// Returns the training targets of the given records, row major. They equal [`Dataset::labels`], except that
     /// numbers and counts are in the units of [`LabelScale`] and counts come with their offsets.
     #[must_use]
-    pub fn learned(&self, rows: &[u32], norm: &Normalisation) -> Vec<f32> {
-        let mut out = Vec::with_capacity(rows.len() * self.amount.map_or(1, LabelRange::labels));
-        self.add_learned(rows, norm, &mut out);
+    pub fn training_targets(&self, rows: &[u32], norm: &Normalisation) -> Vec<f32> {
+        let mut out =
+            Vec::with_capacity(rows.len() * self.label_range.map_or(1, LabelRange::labels));
+        self.append_training_targets(rows, norm, &mut out);
         out
     }
 
-    /// Like [`Dataset::learned`], but appends to `out`.
-    pub fn add_learned(&self, rows: &[u32], norm: &Normalisation, out: &mut Vec<f32>) {
-        let Some(range) = self.amount else {
+    /// Like [`Dataset::training_targets`], but appends to `out`.
+    pub fn append_training_targets(&self, rows: &[u32], norm: &Normalisation, out: &mut Vec<f32>) {
+        let Some(range) = self.label_range else {
             return out.extend(rows.iter().map(|row| self.label(*row)));
         };
         let scale = range.scale(norm);
-        rows.iter().for_each(|row| scale.learned(self.amounts(*row as usize, range), out));
+        rows.iter()
+            .for_each(|row| scale.append_targets(self.scaled_label(*row as usize, range), out));
     }
 
     /// Returns the exposure of each given record, or `None` if the label has no exposure column.
     #[must_use]
     pub fn exposures(&self, rows: &[u32]) -> Option<Vec<f64>> {
-        let range = self.amount.filter(|range| range.cells() > 1)?;
+        let range = self.label_range.filter(|range| range.cells() > 1)?;
         let of = |row: &u32| {
-            let cell = self.amounts(*row as usize, range).get(1).copied();
+            let cell = self.scaled_label(*row as usize, range).get(1).copied();
             cell.map_or(f64::NAN, LabelRange::exposure)
         };
         Some(rows.iter().map(of).collect())
@@ -212,11 +214,11 @@ impl Dataset {
     /// Returns the cells of a numeric or count label, scaled by the public bounds. The slice is empty for other labels.
     #[must_use]
     pub fn label_cells(&self, row: u32) -> &[f32] {
-        self.amount.map_or(&[], |range| self.amounts(row as usize, range))
+        self.label_range.map_or(&[], |range| self.scaled_label(row as usize, range))
     }
 
     /// The scaled cells of a record's label.
-    fn amounts(&self, row: usize, range: LabelRange) -> &[f32] {
+    fn scaled_label(&self, row: usize, range: LabelRange) -> &[f32] {
         let cells = self.numerics.row(row);
         cells.get(cells.len().saturating_sub(range.cells())..).unwrap_or_default()
     }
@@ -224,13 +226,13 @@ impl Dataset {
     /// Returns the training scale of a numeric or count label, or `None` for other labels.
     #[must_use]
     pub fn label_scale(&self, norm: &Normalisation) -> Option<LabelScale> {
-        self.amount.map(|range| range.scale(norm))
+        self.label_range.map(|range| range.scale(norm))
     }
 
     /// Whether labels are numbers or counts.
     #[must_use]
-    pub fn has_amounts(&self) -> bool {
-        self.amount.is_some()
+    pub fn has_numeric_label(&self) -> bool {
+        self.label_range.is_some()
     }
 
     /// Returns the classes that occur in the dataset. For a binary label, 1 is the positive class.

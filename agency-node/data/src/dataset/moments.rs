@@ -4,7 +4,7 @@
 //! over groups.
 
 use super::Dataset;
-use crate::sums::{ClipNormError, GROUP, MICROBATCH, check_clip_norm, clip_factor};
+use crate::sums::{ClipNormError, MICROBATCH, SUM_GROUP_ROWS, check_clip_norm, clip_factor};
 
 impl Dataset {
     /// Contribution to the statistics round: per numeric feature `(present, u, u^2)` summed over
@@ -14,7 +14,7 @@ impl Dataset {
     /// L2 norm of at most `sqrt(3 F)` by construction: the release clips at `sqrt(3 F)` and needs
     /// no scaling.
     pub fn statistics_contribution(&self, rows: &[u32]) -> Vec<f64> {
-        self.in_groups(rows, |block, sum| self.add_moments(block, sum))
+        self.sum_in_groups(rows, |block, sum| self.add_moments(block, sum))
     }
 
     /// As [`Dataset::statistics_contribution`], with persons as units: each person's rows are
@@ -34,31 +34,31 @@ impl Dataset {
         clip_norm: f64,
     ) -> Result<Vec<f64>, ClipNormError> {
         check_clip_norm(clip_norm)?;
-        let mut own = vec![0.0; 3 * self.numeric_count];
-        let Some(grouped) = &self.persons else { return Ok(own) };
-        Ok(self.in_groups(persons, |block, sum| {
+        let mut person_sum = vec![0.0; 3 * self.numeric_count];
+        let Some(grouped) = &self.persons else { return Ok(person_sum) };
+        Ok(self.sum_in_groups(persons, |block, sum| {
             for person in block {
-                own.fill(0.0);
-                self.add_moments(grouped.rows_of(*person), &mut own);
-                let squared = own.iter().map(|v| v * v).sum();
+                person_sum.fill(0.0);
+                self.add_moments(grouped.rows_of(*person), &mut person_sum);
+                let squared = person_sum.iter().map(|v| v * v).sum();
                 let factor = clip_factor(clip_norm, squared).unwrap_or(0.0);
-                sum.iter_mut().zip(&own).for_each(|(s, v)| *s += factor * v);
+                sum.iter_mut().zip(&person_sum).for_each(|(s, v)| *s += factor * v);
             }
         }))
     }
 
     /// Sums over `units` hierarchically. `add` accumulates one microbatch.
-    fn in_groups(&self, units: &[u32], mut add: impl FnMut(&[u32], &mut [f64])) -> Vec<f64> {
+    fn sum_in_groups(&self, units: &[u32], mut add: impl FnMut(&[u32], &mut [f64])) -> Vec<f64> {
         let mut total = vec![0.0; 3 * self.numeric_count];
-        let (mut of_group, mut of_block) = (total.clone(), total.clone());
-        for group in units.chunks(GROUP) {
-            of_group.fill(0.0);
+        let (mut group_sum, mut block_sum) = (total.clone(), total.clone());
+        for group in units.chunks(SUM_GROUP_ROWS) {
+            group_sum.fill(0.0);
             for block in group.chunks(MICROBATCH) {
-                of_block.fill(0.0);
-                add(block, &mut of_block);
-                of_group.iter_mut().zip(&of_block).for_each(|(sum, v)| *sum += v);
+                block_sum.fill(0.0);
+                add(block, &mut block_sum);
+                group_sum.iter_mut().zip(&block_sum).for_each(|(sum, v)| *sum += v);
             }
-            total.iter_mut().zip(&of_group).for_each(|(sum, v)| *sum += v);
+            total.iter_mut().zip(&group_sum).for_each(|(sum, v)| *sum += v);
         }
         total
     }

@@ -7,14 +7,14 @@ use std::path::Path;
 use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
 use tributary_job::spec::DataSpec;
 
-use super::building::Builder;
+use super::builder::Builder;
 use super::{DataError, Dataset};
 use crate::assets::Assets;
 use crate::language::text;
-use crate::source::{CsvForm, CsvTable, Table};
+use crate::source::{CsvDialect, CsvTable, Table};
 use crate::table;
-use crate::table::bad_rows::{Reading, Skipped};
-use crate::table::cells::Cells;
+use crate::table::bad_rows::{ReadMode, Skipped};
+use crate::table::cells::TypedRow;
 
 impl Dataset {
     /// Reads and checks a CSV file: one header line, comma separated, UTF-8 in the columns that the
@@ -38,8 +38,8 @@ impl Dataset {
         assets: &Assets,
     ) -> Result<(Self, Skipped), DataError> {
         let read = csv(table::open(path)?)
-            .and_then(|mut table| Self::read_any(&mut table, spec, assets, Reading::Strict));
-        read.map_err(|error| error.of_file(path))
+            .and_then(|mut table| Self::read_any(&mut table, spec, assets, ReadMode::Strict));
+        read.map_err(|error| error.with_file(path))
     }
 
     /// As [`Dataset::load_csv`], from any source of bytes and without public files.
@@ -65,7 +65,7 @@ impl Dataset {
     ) -> Result<(Self, Skipped), DataError> {
         let read = csv(table::open(path)?)
             .and_then(|mut table| Self::read_table_tolerant(&mut table, spec, assets));
-        read.map_err(|error| error.of_file(path))
+        read.map_err(|error| error.with_file(path))
     }
 
     /// As [`Dataset::load_tolerant`], from any source of bytes and without public files.
@@ -85,7 +85,7 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<Self, DataError> {
-        Self::read_any(table, spec, assets, Reading::Strict).map(|(data, _)| data)
+        Self::read_any(table, spec, assets, ReadMode::Strict).map(|(data, _)| data)
     }
 
     /// Reads a table of any format as [`Dataset::load_tolerant`] does: no cell can make it fail.
@@ -97,17 +97,17 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<(Self, Skipped), DataError> {
-        Self::read_any(table, spec, assets, Reading::Tolerant)
+        Self::read_any(table, spec, assets, ReadMode::Tolerant)
     }
 
     fn read_any(
         table: &mut dyn Table,
         spec: &DataSpec,
         assets: &Assets,
-        reading: Reading,
+        reading: ReadMode,
     ) -> Result<(Self, Skipped), DataError> {
         let mut builder = Builder::new(spec);
-        let push = |cells: &Cells| builder.push(cells);
+        let push = |cells: &TypedRow| builder.push(cells);
         let skipped = match &spec.text {
             Some(text) => {
                 let how = (reading, MAX_WINDOWS_PER_NODE as usize);
@@ -121,5 +121,5 @@ impl Dataset {
 
 /// Opens a CSV table and detects its dialect.
 fn csv<R: Read>(source: R) -> Result<CsvTable<R>, DataError> {
-    CsvTable::written(source, CsvForm::default(), None)
+    CsvTable::with_dialect(source, CsvDialect::default(), None)
 }

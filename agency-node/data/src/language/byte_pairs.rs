@@ -11,10 +11,10 @@ use tokenizers::{AddedToken, TokenizerBuilder};
 use crate::error::DataError;
 
 /// The token that ends a text.
-pub const END: &str = "<|endoftext|>";
+pub const END_OF_TEXT: &str = "<|endoftext|>";
 
 /// The minimum vocabulary size: all 256 bytes and the end-of-text token.
-pub const LEAST: u32 = 257;
+pub const MIN_VOCABULARY: u32 = 257;
 
 /// A trained BPE tokenizer.
 #[derive(Debug)]
@@ -30,13 +30,15 @@ pub struct BytePairs {
 /// Learns at most `vocabulary` tokens from texts. Deterministic.
 ///
 /// # Errors
-/// [`DataError::Tokenizer`] if that is fewer than [`LEAST`], or the library fails.
-pub fn learn(texts: &[String], vocabulary: u32) -> Result<BytePairs, DataError> {
-    if vocabulary < LEAST {
-        let problem = format!("{vocabulary} tokens: the byte tokens and the end-of-text token already need {LEAST}");
+/// [`DataError::Tokenizer`] if that is fewer than [`MIN_VOCABULARY`], or the library fails.
+pub fn train_tokenizer(texts: &[String], vocabulary: u32) -> Result<BytePairs, DataError> {
+    if vocabulary < MIN_VOCABULARY {
+        let problem = format!(
+            "{vocabulary} tokens: the byte tokens and the end-of-text token already need {MIN_VOCABULARY}"
+        );
         return Err(DataError::Tokenizer { problem });
     }
-    let wrong = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
+    let to_error = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
     let bytes = || ByteLevel::default().add_prefix_space(false);
     let mut tokenizer = TokenizerBuilder::<BPE, NormalizerWrapper, _, _, _>::new()
         .with_model(BPE::default())
@@ -44,21 +46,21 @@ pub fn learn(texts: &[String], vocabulary: u32) -> Result<BytePairs, DataError> 
         .with_post_processor(Some(bytes()))
         .with_decoder(Some(bytes()))
         .build()
-        .map_err(wrong)?;
+        .map_err(to_error)?;
     let mut trainer = BpeTrainerBuilder::new()
         .show_progress(false)
         .min_frequency(2)
         .vocab_size(vocabulary as usize)
         .initial_alphabet(ByteLevel::alphabet().into_iter().collect())
-        .special_tokens(vec![AddedToken::from(END, true)])
+        .special_tokens(vec![AddedToken::from(END_OF_TEXT, true)])
         .build();
-    tokenizer.train(&mut trainer, texts.iter()).map_err(wrong)?;
+    tokenizer.train(&mut trainer, texts.iter()).map_err(to_error)?;
     let mut tokens = 0;
     for text in texts {
-        tokens += tokenizer.encode(text.as_str(), false).map_err(wrong)?.len() as u64;
+        tokens += tokenizer.encode(text.as_str(), false).map_err(to_error)?.len() as u64;
     }
     let vocabulary = tokenizer.get_vocab_size(true) as u32;
-    Ok(BytePairs { json: tokenizer.to_string(false).map_err(wrong)?, vocabulary, tokens })
+    Ok(BytePairs { json: tokenizer.to_string(false).map_err(to_error)?, vocabulary, tokens })
 }
 
 #[cfg(test)]
@@ -67,18 +69,18 @@ mod tests {
     use crate::Assets;
     use crate::assets::file_sha256;
     use crate::language::detokenizer::Detokenizer;
-    use crate::language::token_file::{Form, TokenFile};
+    use crate::language::token_file::{TextLayout, TokenizerFile};
     use tributary_job::spec::{TextSpec, TokenizerSpec};
 
     #[test]
     fn what_comes_often_becomes_one_token_and_any_text_can_be_read() {
         let texts: Vec<String> =
             (0..40).map(|i| format!("the river of the north {}", i % 7)).collect();
-        let learned = learn(&texts, 300).unwrap();
+        let learned = train_tokenizer(&texts, 300).unwrap();
         assert!((260..=300).contains(&learned.vocabulary), "{}", learned.vocabulary);
         assert!(learned.tokens <= 40 * 8, "{}", learned.tokens);
-        assert_eq!(learn(&texts, 300).unwrap().json, learned.json);
-        assert!(learn(&texts, 256).is_err());
+        assert_eq!(train_tokenizer(&texts, 300).unwrap().json, learned.json);
+        assert!(train_tokenizer(&texts, 256).is_err());
         // The result is a tokenizer file that a job can use, with an end-of-text token.
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("tokenizer.json");
@@ -97,12 +99,13 @@ mod tests {
             conversation: None,
             prefers_answer: false,
         };
-        let file = TokenFile::open((&sha256, vocabulary), &text, Form::Windows, &assets).unwrap();
+        let file = TokenizerFile::open((&sha256, vocabulary), &text, TextLayout::Windows, &assets)
+            .unwrap();
         let (mut tokens, words) = (Vec::new(), "the south, naïvely: 🦀");
         assert!(file.encode(words, &mut tokens));
         assert!(tokens.len() < words.len());
         let detokenizer = Detokenizer::open(&text, &assets).unwrap();
-        assert_eq!(detokenizer.text(&tokens).unwrap(), words);
+        assert_eq!(detokenizer.decode(&tokens).unwrap(), words);
         assert_eq!(detokenizer.separator(), file.separator());
         assert!(Detokenizer::open(&text, &Assets::none()).is_err());
     }

@@ -9,8 +9,10 @@ use serde_json::Value;
 use tributary_job::spec::{ChatFormat, ChatPart, ChatRole, TextSpec};
 
 pub use crate::error::ConversationError;
-use crate::language::tokens::{PADDING, Tokenizer, only_read};
-use crate::language::truncation::{Fit, MAX_TOKEN_BYTES, longest_fitting, prefix, prompt_room};
+use crate::language::tokens::{PADDING, Tokenizer, input_only_token};
+use crate::language::truncation::{
+    MAX_TOKEN_BYTES, Truncation, longest_fitting, max_prompt_tokens, prefix,
+};
 
 /// Maximum number of messages before the first answer. It bounds the text that is tokenized for one row.
 const MAX_LEADING_MESSAGES: usize = 16;
@@ -19,7 +21,7 @@ const MAX_LEADING_MESSAGES: usize = 16;
 pub type Message = (ChatRole, String);
 
 /// A token, and whether it counts towards the loss.
-type Marked = (u32, bool);
+type MarkedToken = (u32, bool);
 
 /// Parses `[{"role": .., "content": ..}, ..]`, or ShareGPT's `[{"from": .., "value": ..}, ..]`.
 ///
@@ -54,7 +56,7 @@ fn parse_message(item: &Value) -> Result<Message, ConversationError> {
 
 /// Turns the conversations of one job into tokens.
 #[derive(Debug)]
-pub(crate) struct Conversations {
+pub(crate) struct ConversationEncoder {
     format: ChatFormat,
     end: String,
     context: usize,
@@ -63,7 +65,7 @@ pub(crate) struct Conversations {
     special: HashSet<u32>,
 }
 
-impl Conversations {
+impl ConversationEncoder {
     /// Returns `None` if the job does not train on conversations.
     pub(crate) fn from_spec(text: &TextSpec, tokenizer: &Tokenizer) -> Option<Self> {
         let (format, end) = (text.conversation.clone()?, text.end.clone().unwrap_or_default());
@@ -91,20 +93,23 @@ impl Conversations {
         json: &[u8],
         tokenizer: &Tokenizer,
         out: &mut Vec<f32>,
-    ) -> Result<Fit, ConversationError> {
+    ) -> Result<Truncation, ConversationError> {
         let all = parse_messages(json)?;
         let is_answer = |(role, _): &Message| *role == ChatRole::Assistant;
         let first = all.iter().position(is_answer).ok_or(ConversationError::NoAnswer)?;
         if first > MAX_LEADING_MESSAGES {
             return Err(ConversationError::LateAnswer);
         }
-        let messages = self.within_reach(&all, first);
+        let messages = self.messages_within_context(&all, first);
         let mut tokens = self.tokenize(&messages, tokenizer)?;
-        let prompt_length = |tokens: &[Marked]| tokens.iter().take_while(|token| !token.1).count();
-        let own = prompt_length(&tokens);
-        let room =
-            prompt_room(self.context, tokens.iter().skip(own).take_while(|token| token.1).count());
-        let cuts_prompt = own > room;
+        let prompt_length =
+            |tokens: &[MarkedToken]| tokens.iter().take_while(|token| !token.1).count();
+        let prompt_tokens = prompt_length(&tokens);
+        let room = max_prompt_tokens(
+            self.context,
+            tokens.iter().skip(prompt_tokens).take_while(|token| token.1).count(),
+        );
+        let cuts_prompt = prompt_tokens > room;
         if cuts_prompt {
             let shortened = |bytes: usize, count: usize| {
                 let mut messages: Vec<_> = messages.iter().copied().take(count).collect();
@@ -122,17 +127,21 @@ impl Conversations {
         }
         let cuts_answer =
             tokens.len() > self.context + 1 || all.iter().skip(messages.len()).any(is_answer);
-        let value = |(token, is_learned): &Marked| {
-            if *is_learned { *token as f32 } else { only_read(*token) }
+        let value = |(token, is_learned): &MarkedToken| {
+            if *is_learned { *token as f32 } else { input_only_token(*token) }
         };
         out.clear();
         out.extend(tokens.iter().take(self.context + 1).map(value));
         out.resize(self.context + 1, PADDING);
-        Ok(Fit { cuts_prompt, cuts_answer })
+        Ok(Truncation { cuts_prompt, cuts_answer })
     }
 
     /// The messages up to the last answer that can begin within the context. `first` is the position of the first answer.
-    fn within_reach<'a>(&self, all: &'a [Message], first: usize) -> Vec<(ChatRole, &'a str)> {
+    fn messages_within_context<'a>(
+        &self,
+        all: &'a [Message],
+        first: usize,
+    ) -> Vec<(ChatRole, &'a str)> {
         let max_bytes = self.context.saturating_mul(MAX_TOKEN_BYTES);
         let (mut messages, mut bytes, mut before) = (Vec::new(), 0, None);
         for (number, (role, content)) in all.iter().enumerate() {
@@ -150,7 +159,7 @@ impl Conversations {
     }
 
     /// The tokens that precede the assistant's answer to these messages.
-    pub(crate) fn question(
+    pub(crate) fn encode_prompt(
         &self,
         messages: &[Message],
         tokenizer: &Tokenizer,
@@ -167,14 +176,14 @@ impl Conversations {
         &self,
         messages: &[(ChatRole, &str)],
         tokenizer: &Tokenizer,
-    ) -> Result<Vec<Marked>, ConversationError> {
+    ) -> Result<Vec<MarkedToken>, ConversationError> {
         let parts = self.format.parts(messages, &self.end).ok_or(ConversationError::Order)?;
         Ok(self.tokenize_parts(&parts, tokenizer))
     }
 
     /// Tokenizes the whole text at once, as transformers does. If a message spells out a special token, the parts are
     /// tokenized one by one instead, so that the name stays plain text.
-    fn tokenize_parts(&self, parts: &[ChatPart<'_>], tokenizer: &Tokenizer) -> Vec<Marked> {
+    fn tokenize_parts(&self, parts: &[ChatPart<'_>], tokenizer: &Tokenizer) -> Vec<MarkedToken> {
         self.tokenize_whole(parts, tokenizer).unwrap_or_else(|| {
             let tokenize = |part: &ChatPart<'_>| {
                 let mut tokens = Vec::new();
@@ -189,7 +198,11 @@ impl Conversations {
         })
     }
 
-    fn tokenize_whole(&self, parts: &[ChatPart<'_>], tokenizer: &Tokenizer) -> Option<Vec<Marked>> {
+    fn tokenize_whole(
+        &self,
+        parts: &[ChatPart<'_>],
+        tokenizer: &Tokenizer,
+    ) -> Option<Vec<MarkedToken>> {
         let Tokenizer::File(file) = tokenizer else { return None };
         let text: String = parts.iter().map(|part| part.text).collect();
         // For each byte of the text, the part that it belongs to.
@@ -218,7 +231,7 @@ mod tests {
     fn encode(
         context: usize,
         messages: &[(&str, &str)],
-    ) -> Result<(String, Fit), ConversationError> {
+    ) -> Result<(String, Truncation), ConversationError> {
         let text = |text: &str| Some(text.to_owned());
         let format = ChatFormat {
             start: NextMessage { system: text("s:"), user: text("u:"), assistant: None },
@@ -233,7 +246,8 @@ mod tests {
             .map(|(role, content)| json!({ "role": role, "content": content }))
             .collect();
         let (json, mut out) = (json!(messages).to_string(), Vec::new());
-        let conversations = Conversations::new(format, ".".to_owned(), context, &Tokenizer::Bytes);
+        let conversations =
+            ConversationEncoder::new(format, ".".to_owned(), context, &Tokenizer::Bytes);
         let fit = conversations.encode(json.as_bytes(), &Tokenizer::Bytes, &mut out)?;
         Ok((letters(&out), fit))
     }
@@ -249,7 +263,7 @@ mod tests {
             ("user", "bye"),
         ];
         let (row, fit) = encode(28, &messages).unwrap();
-        assert_eq!((row.as_str(), fit), ("S:X|U:HI|A:yes.|U:AND|A:no.__", Fit::default()));
+        assert_eq!((row.as_str(), fit), ("S:X|U:HI|A:yes.|U:AND|A:no.__", Truncation::default()));
     }
 
     #[test]
@@ -297,9 +311,9 @@ mod tests {
                               "after_assistant": {} },
         }))
         .unwrap();
-        let form = crate::language::token_file::Form::Windows;
+        let form = crate::language::token_file::TextLayout::Windows;
         let tokenizer = Tokenizer::new(&text, form, &crate::Assets::new(folder.path())).unwrap();
-        let conversations = Conversations::from_spec(&text, &tokenizer).unwrap();
+        let conversations = ConversationEncoder::from_spec(&text, &tokenizer).unwrap();
         let tokens = |answer| {
             conversations
                 .tokenize(&[(ChatRole::User, "a"), (ChatRole::Assistant, answer)], &tokenizer)

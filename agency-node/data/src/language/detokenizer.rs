@@ -4,7 +4,7 @@ use tributary_job::spec::{TextSpec, TokenizerSpec};
 
 use crate::assets::Assets;
 use crate::error::DataError;
-use crate::language::token_file::Form;
+use crate::language::token_file::TextLayout;
 use crate::language::tokens::Tokenizer;
 
 /// A decoder from tokens to text.
@@ -25,7 +25,7 @@ impl Detokenizer {
             TokenizerSpec::Characters { characters } => characters.chars().collect(),
             _ => Vec::new(),
         };
-        Ok(Self { tokenizer: Tokenizer::new(text, Form::Windows, assets)?, characters })
+        Ok(Self { tokenizer: Tokenizer::new(text, TextLayout::Windows, assets)?, characters })
     }
 
     /// Returns the token that precedes the first text and separates consecutive texts.
@@ -37,7 +37,7 @@ impl Detokenizer {
     ///
     /// # Errors
     /// [`DataError::Tokenizer`] where a file's tokenizer fails.
-    pub fn text(&self, tokens: &[u32]) -> Result<String, DataError> {
+    pub fn decode(&self, tokens: &[u32]) -> Result<String, DataError> {
         match &self.tokenizer {
             Tokenizer::Bytes => {
                 let bytes: Vec<u8> = tokens.iter().filter_map(|t| u8::try_from(*t).ok()).collect();
@@ -72,9 +72,12 @@ mod tests {
             Detokenizer::open(&text, &Assets::none()).unwrap()
         };
         let listed = open(TokenizerSpec::Characters { characters: "ab\n".into() });
-        assert_eq!((listed.text(&[1, 3, 0, 2]).unwrap().as_str(), listed.separator()), ("ba\n", 2));
+        assert_eq!(
+            (listed.decode(&[1, 3, 0, 2]).unwrap().as_str(), listed.separator()),
+            ("ba\n", 2)
+        );
         let bytes = open(TokenizerSpec::Bytes);
-        assert_eq!(bytes.text(&[97, 0xc3, 0xa9, 0xc3]).unwrap(), "aé");
+        assert_eq!(bytes.decode(&[97, 0xc3, 0xa9, 0xc3]).unwrap(), "aé");
         assert_eq!(bytes.separator(), u32::from(b'\n'));
     }
 }

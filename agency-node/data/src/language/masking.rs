@@ -8,7 +8,7 @@
 use aws_lc_rs::digest::{Context, SHA256};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
-use tributary_job::spec::hidden_tokens;
+use tributary_job::spec::masked_token_count;
 
 use crate::language::tokens::{PADDING, read_token};
 
@@ -18,7 +18,7 @@ pub struct Salt([u8; 32]);
 
 impl Salt {
     /// Derives the salt from a model's parameters. It changes whenever any bit of them does.
-    pub fn of(parameters: &[f32]) -> Self {
+    pub fn from_parameters(parameters: &[f32]) -> Self {
         let mut hash = Hash::new("tributary/masking/parameters/v1");
         hash.add(parameters);
         Self(hash.finish())
@@ -30,7 +30,7 @@ impl Salt {
     }
 
     /// Derives a random seed for a row. `purpose` is a domain separator.
-    pub(crate) fn of_row(&self, purpose: &str, row: &[f32]) -> [u8; 32] {
+    pub(crate) fn row_seed(&self, purpose: &str, row: &[f32]) -> [u8; 32] {
         let mut hash = Hash::new(purpose);
         hash.context.update(&self.0);
         hash.add(row);
@@ -58,23 +58,24 @@ pub struct MaskedWindow {
 /// unless the window consists of vocabulary tokens followed by padding.
 pub fn mask(row: &[f32], vocabulary: usize, share: f64, salt: &Salt) -> Option<MaskedWindow> {
     let (last, window) = row.split_last()?;
-    let (mask, _) = read_token(*last, vocabulary).filter(|(_, open)| *open)?;
-    let mut tokens = read(row, vocabulary)?;
-    let mut open: Vec<usize> = (0..tokens.len()).filter(|place| window[*place] >= 0.0).collect();
-    let mut rng = ChaCha20Rng::from_seed(salt.of_row("tributary/masking/window/v1", row));
+    let (mask, _) = read_token(*last, vocabulary).filter(|(_, maskable)| *maskable)?;
+    let mut tokens = unmasked_tokens(row, vocabulary)?;
+    let mut maskable: Vec<usize> =
+        (0..tokens.len()).filter(|position| window[*position] >= 0.0).collect();
+    let mut rng = ChaCha20Rng::from_seed(salt.row_seed("tributary/masking/window/v1", row));
     // A partial Fisher-Yates shuffle.
-    let count = hidden_tokens(share, open.len());
+    let count = masked_token_count(share, maskable.len());
     for i in 0..count {
-        let other = i + below(&mut rng, open.len() - i);
-        open.swap(i, other);
+        let other = i + sample_below(&mut rng, maskable.len() - i);
+        maskable.swap(i, other);
     }
     let mut targets = Vec::with_capacity(count);
-    for place in open.into_iter().take(count) {
-        let token = tokens[place];
-        targets.push((place, token));
-        tokens[place] = match below(&mut rng, 10) {
+    for position in maskable.into_iter().take(count) {
+        let token = tokens[position];
+        targets.push((position, token));
+        tokens[position] = match sample_below(&mut rng, 10) {
             0..8 => mask,
-            8 => another(&mut rng, vocabulary, [token, mask]).unwrap_or(mask),
+            8 => sample_other_token(&mut rng, vocabulary, [token, mask]).unwrap_or(mask),
             _ => token,
         };
     }
@@ -82,7 +83,7 @@ pub fn mask(row: &[f32], vocabulary: usize, share: f64, salt: &Salt) -> Option<M
 }
 
 /// Returns a row's tokens without masking, or `None` for an invalid window as in [`mask`].
-pub fn read(row: &[f32], vocabulary: usize) -> Option<Vec<u32>> {
+pub fn unmasked_tokens(row: &[f32], vocabulary: usize) -> Option<Vec<u32>> {
     let (_, window) = row.split_last()?;
     let tokens = window.iter().map_while(|value| read_token(*value, vocabulary));
     let tokens: Vec<u32> = tokens.map(|(token, _)| token).collect();
@@ -91,10 +92,10 @@ pub fn read(row: &[f32], vocabulary: usize) -> Option<Vec<u32>> {
 }
 
 /// Samples a token other than `a` and `b`, if the vocabulary has one.
-fn another(rng: &mut ChaCha20Rng, vocabulary: usize, [a, b]: [u32; 2]) -> Option<u32> {
+fn sample_other_token(rng: &mut ChaCha20Rng, vocabulary: usize, [a, b]: [u32; 2]) -> Option<u32> {
     let excluded = if a == b { 1 } else { 2 };
     let others = vocabulary.checked_sub(excluded).filter(|others| *others > 0)?;
-    let mut token = below(rng, others) as u32;
+    let mut token = sample_below(rng, others) as u32;
     token += u32::from(token >= a.min(b));
     if a != b {
         token += u32::from(token >= a.max(b));
@@ -103,7 +104,7 @@ fn another(rng: &mut ChaCha20Rng, vocabulary: usize, [a, b]: [u32; 2]) -> Option
 }
 
 /// Samples uniformly from `0..count`, up to a bias of `count / 2^64`.
-fn below(rng: &mut ChaCha20Rng, count: usize) -> usize {
+fn sample_below(rng: &mut ChaCha20Rng, count: usize) -> usize {
     ((u128::from(rng.next_u64()) * count as u128) >> 64) as usize
 }
 
@@ -139,15 +140,15 @@ impl Hash {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::language::tokens::only_read;
+    use crate::language::tokens::input_only_token;
 
     const MASK: u32 = 50;
 
     /// Twenty tokens, of which the first and the last are input-only, and four positions of padding.
     fn row(first: u32) -> Vec<f32> {
         let mut row: Vec<f32> = (0..20).map(|i| ((first + i * 7) % 50) as f32).collect();
-        row[0] = only_read(first % 50);
-        row[19] = only_read(3);
+        row[0] = input_only_token(first % 50);
+        row[19] = input_only_token(3);
         row.resize(24, PADDING);
         row.push(MASK as f32);
         row
@@ -159,13 +160,13 @@ mod tests {
         for i in 0..2000 {
             let row = row(i);
             let MaskedWindow { tokens, targets } =
-                mask(&row, 51, 0.15, &Salt::of(&[i as f32])).unwrap();
+                mask(&row, 51, 0.15, &Salt::from_parameters(&[i as f32])).unwrap();
             assert_eq!((tokens.len(), targets.len()), (20, 3), "0.15 of the 18 that may be hidden");
             let places: std::collections::BTreeSet<_> = targets.iter().map(|(at, _)| *at).collect();
             assert!(places.len() == 3 && !places.contains(&0) && !places.contains(&19));
-            for (place, token) in targets {
-                assert_eq!(token as f32, row[place]);
-                match tokens[place] {
+            for (position, token) in targets {
+                assert_eq!(token as f32, row[position]);
+                match tokens[position] {
                     MASK => masked += 1,
                     found if found == token => left += 1,
                     _ => changed += 1,
@@ -183,18 +184,20 @@ mod tests {
     fn the_choice_follows_from_the_window_and_the_parameters() {
         let parameters: Vec<f32> = (0..3000).map(|i| i as f32 / 7.0).collect();
         let of = |row: &[f32], salt: &Salt| mask(row, 51, 0.3, salt).unwrap();
-        let (one, salt) = (row(1), Salt::of(&parameters));
-        assert_eq!(of(&one, &salt), of(&one, &Salt::of(&parameters)));
+        let (one, salt) = (row(1), Salt::from_parameters(&parameters));
+        assert_eq!(of(&one, &salt), of(&one, &Salt::from_parameters(&parameters)));
         let mut moved = parameters.clone();
         moved[2999] = -moved[2999];
-        assert_ne!(salt, Salt::of(&moved));
+        assert_ne!(salt, Salt::from_parameters(&moved));
         // The masked positions nearly always change with the parameters and with the window.
         let places = |row: &[f32], salt: &Salt| -> Vec<usize> {
             of(row, salt).targets.iter().map(|(at, _)| *at).collect()
         };
         let rows: Vec<_> = (0..40).map(row).collect();
-        let by_parameters =
-            rows.iter().filter(|row| places(row, &salt) == places(row, &Salt::of(&moved))).count();
+        let by_parameters = rows
+            .iter()
+            .filter(|row| places(row, &salt) == places(row, &Salt::from_parameters(&moved)))
+            .count();
         let by_window =
             rows.windows(2).filter(|two| places(&two[0], &salt) == places(&two[1], &salt)).count();
         assert!(by_parameters < 3 && by_window < 3, "{by_parameters} {by_window}");
@@ -216,11 +219,11 @@ mod tests {
         assert_eq!(of(&[]), None);
         let empty = of(&[PADDING, PADDING, 50.0]).unwrap();
         assert_eq!(empty, MaskedWindow::default());
-        let separators = of(&[only_read(3), only_read(4), PADDING, 50.0]).unwrap();
+        let separators = of(&[input_only_token(3), input_only_token(4), PADDING, 50.0]).unwrap();
         assert_eq!((separators.tokens, separators.targets), (vec![3, 4], vec![]));
         // In the smallest possible vocabulary, only the mask token can replace a token.
         for i in 0..50 {
-            let two = mask(&[0.0, 1.0], 2, 0.5, &Salt::of(&[i as f32])).unwrap();
+            let two = mask(&[0.0, 1.0], 2, 0.5, &Salt::from_parameters(&[i as f32])).unwrap();
             assert!(two.targets == [(0, 0)] && two.tokens[0] <= 1);
         }
     }

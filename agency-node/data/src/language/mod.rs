@@ -1,10 +1,10 @@
 //! Text as input of language models: tokenizers, prompts and masking.
 
-pub(crate) mod asking;
 pub mod byte_pairs;
 pub mod conversation;
 pub(crate) mod detokenizer;
 pub mod masking;
+pub(crate) mod prompt_encoder;
 pub(crate) mod prompts;
 pub(crate) mod text;
 pub(crate) mod token_file;

@@ -5,14 +5,16 @@
 
 use tributary_job::spec::{PromptPart, TextSpec};
 
-use crate::language::tokens::{PADDING, Tokenizer, only_read};
-use crate::language::truncation::{Fit, MAX_TOKEN_BYTES, longest_fitting, prefix, prompt_room};
+use crate::language::tokens::{PADDING, Tokenizer, input_only_token};
+use crate::language::truncation::{
+    MAX_TOKEN_BYTES, Truncation, longest_fitting, max_prompt_tokens, prefix,
+};
 use crate::source::{Cell, Row};
 use crate::table::bad_rows::RowProblem;
 
 /// A segment of a prompt template.
 #[derive(Debug)]
-pub(crate) enum Piece {
+pub(crate) enum PromptSegment {
     /// A special token.
     Token(u32),
     /// Text.
@@ -23,9 +25,9 @@ pub(crate) enum Piece {
 
 /// Encodes rows with a job's prompt template and end marker.
 #[derive(Debug)]
-pub(crate) struct Answers {
+pub(crate) struct AnswerEncoder {
     context: usize,
-    prompt: Vec<Piece>,
+    prompt: Vec<PromptSegment>,
     /// The space between prompt and answer: tokenizers keep it with the word that follows.
     space: &'static str,
     end: Vec<u32>,
@@ -33,30 +35,31 @@ pub(crate) struct Answers {
     prefers_answer: bool,
 }
 
-impl Answers {
+impl AnswerEncoder {
     /// Creates the encoder for a job whose rows have these columns.
     pub(crate) fn new(text: &TextSpec, tokenizer: &Tokenizer, columns: &[String]) -> Self {
         let of = |part| match part {
-            PromptPart::Text(text) => tokenizer.pieces(text),
+            PromptPart::Text(text) => tokenizer.split_template(text),
             PromptPart::Column(name) => columns
                 .iter()
                 .position(|column| column == name)
-                .map(Piece::Cell)
+                .map(PromptSegment::Cell)
                 .into_iter()
                 .collect(),
         };
-        let mut prompt: Vec<Piece> = text.prompt_parts().into_iter().flat_map(of).collect();
+        let mut prompt: Vec<PromptSegment> = text.prompt_parts().into_iter().flat_map(of).collect();
         // Add the tokenizer's leading special tokens, because they will also be present at inference time.
-        if !matches!(prompt.first(), Some(Piece::Token(_))) {
-            let before = tokenizer.before().iter().map(|token| Piece::Token(*token));
+        if !matches!(prompt.first(), Some(PromptSegment::Token(_))) {
+            let before =
+                tokenizer.leading_special_tokens().iter().map(|token| PromptSegment::Token(*token));
             prompt.splice(0..0, before);
         }
         let mut space = "";
-        if let Some(Piece::Text(last)) = prompt.last_mut()
+        if let Some(PromptSegment::Text(last)) = prompt.last_mut()
             && last.ends_with(' ')
         {
             last.pop();
-            space = if tokenizer.begins_with_space() { "" } else { " " };
+            space = if tokenizer.adds_prefix_space() { "" } else { " " };
         }
         let end = match text.end.as_ref().filter(|_| !text.has_own_separator()) {
             None => vec![tokenizer.separator()],
@@ -76,7 +79,7 @@ impl Answers {
     }
 
     /// Returns the maximum bytes of a cell to tokenize. Anything longer would be truncated anyway.
-    fn longest(&self) -> usize {
+    fn max_cell_bytes(&self) -> usize {
         self.context.saturating_mul(MAX_TOKEN_BYTES)
     }
 
@@ -86,16 +89,16 @@ impl Answers {
     }
 
     /// Tokenizes a row's prompt. The result is never empty, because the answer's first token needs a predecessor.
-    pub(crate) fn question(
+    pub(crate) fn prompt_tokens(
         &self,
         row: &Row,
         tokenizer: &Tokenizer,
     ) -> Result<Vec<u32>, RowProblem> {
-        self.encode_prompt(row, self.longest(), tokenizer)
+        self.encode_prompt(row, self.max_cell_bytes(), tokenizer)
     }
 
-    /// Like [`Self::question`], with at most `max_bytes` of each cell. The text between two special tokens is tokenized
-    /// as a whole.
+    /// Like [`Self::prompt_tokens`], with at most `max_bytes` of each cell. The text between two special tokens is
+    /// tokenized as a whole.
     fn encode_prompt(
         &self,
         row: &Row,
@@ -105,16 +108,16 @@ impl Answers {
         let (mut out, mut text, mut scratch) = (Vec::new(), String::new(), Vec::new());
         for piece in &self.prompt {
             match piece {
-                Piece::Text(part) => text += part,
-                Piece::Cell(at) => {
-                    let cell = whole_cell(row, *at, &mut scratch)?;
+                PromptSegment::Text(part) => text += part,
+                PromptSegment::Cell(at) => {
+                    let cell = untrimmed_cell(row, *at, &mut scratch)?;
                     text += if self.prefers_answer {
                         &cell[cell.ceil_char_boundary(cell.len().saturating_sub(max_bytes))..]
                     } else {
                         prefix(cell, max_bytes)
                     };
                 }
-                Piece::Token(token) => {
+                PromptSegment::Token(token) => {
                     tokenizer.encode(&std::mem::take(&mut text), &mut out);
                     out.push(*token);
                 }
@@ -138,9 +141,9 @@ impl Answers {
         answer: &str,
         tokenizer: &Tokenizer,
         out: &mut Vec<f32>,
-    ) -> Result<Option<Fit>, RowProblem> {
-        let (mut prompt, mut learned) = (self.question(row, tokenizer)?, Vec::new());
-        let answer = prefix(answer, self.longest());
+    ) -> Result<Option<Truncation>, RowProblem> {
+        let (mut prompt, mut learned) = (self.prompt_tokens(row, tokenizer)?, Vec::new());
+        let answer = prefix(answer, self.max_cell_bytes());
         let whole = format!("{}{answer}", self.space);
         if answer.is_empty() || !tokenizer.encode(&whole, &mut learned) || learned.is_empty() {
             return Ok(None);
@@ -149,37 +152,40 @@ impl Answers {
         let room = if self.prefers_answer {
             self.context + 1 - learned.len().min(self.context)
         } else {
-            prompt_room(self.context, learned.len())
+            max_prompt_tokens(self.context, learned.len())
         };
         let cuts_prompt = prompt.len() > room;
         if cuts_prompt && !self.prefers_answer {
             let shortened = |bytes| self.encode_prompt(row, bytes, tokenizer);
             let fits = |bytes| shortened(bytes).is_ok_and(|prompt| prompt.len() <= room);
             // If the template leaves no room for the cells, keep the end of the prompt instead.
-            let bytes = longest_fitting(self.longest(), fits);
+            let bytes = longest_fitting(self.max_cell_bytes(), fits);
             if bytes > 0 {
                 prompt = shortened(bytes)?;
             }
         }
         out.clear();
         out.extend(
-            prompt.iter().skip(prompt.len().saturating_sub(room)).map(|token| only_read(*token)),
+            prompt
+                .iter()
+                .skip(prompt.len().saturating_sub(room))
+                .map(|token| input_only_token(*token)),
         );
         out.extend(learned.iter().map(|token| *token as f32));
         let cuts_answer = out.len() > self.context + 1;
         out.resize(self.context + 1, PADDING);
-        Ok(Some(Fit { cuts_prompt, cuts_answer }))
+        Ok(Some(Truncation { cuts_prompt, cuts_answer }))
     }
 }
 
 /// Returns a cell's untrimmed text. A numeric cell is formatted as text.
-pub(crate) fn whole_cell<'a>(
+pub(crate) fn untrimmed_cell<'a>(
     row: &'a Row,
     at: usize,
     scratch: &'a mut Vec<u8>,
 ) -> Result<&'a str, RowProblem> {
     let bytes = match row.cell(at) {
-        Cell::Text(_) => row.whole_text(at),
+        Cell::Text(_) => row.untrimmed_text(at),
         cell => cell.text(scratch),
     };
     std::str::from_utf8(bytes).map_err(|_| RowProblem::NotUtf8)

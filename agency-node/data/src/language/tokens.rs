@@ -8,24 +8,24 @@ use tributary_job::spec::{TextSpec, TokenizerSpec};
 
 use crate::assets::Assets;
 use crate::error::DataError;
-use crate::language::prompts::Piece;
-use crate::language::token_file::{Form, TokenFile};
+use crate::language::prompts::PromptSegment;
+use crate::language::token_file::{TextLayout, TokenizerFile};
 
 /// The value that fills a window after the end of its text.
 pub const PADDING: f32 = -1.0;
 
 /// Encodes an input-only token, which the model reads but never predicts, as an exact negative value.
-pub fn only_read(token: u32) -> f32 {
+pub fn input_only_token(token: u32) -> f32 {
     PADDING - 1.0 - token as f32
 }
 
 /// Decodes a window value to its token and whether it can be a prediction target. Returns `None` if the value is not a
 /// token of the vocabulary.
 pub fn read_token(value: f32, vocabulary: usize) -> Option<(u32, bool)> {
-    let open = value >= 0.0;
-    let number = if open { value } else { PADDING - 1.0 - value };
+    let is_target = value >= 0.0;
+    let number = if is_target { value } else { PADDING - 1.0 - value };
     let is_token = number >= 0.0 && number.fract() == 0.0 && (number as usize) < vocabulary;
-    is_token.then_some((number as u32, open))
+    is_token.then_some((number as u32, is_target))
 }
 
 /// Turns text into tokens.
@@ -36,22 +36,26 @@ pub(crate) enum Tokenizer {
     /// The token ID of each listed character.
     Characters(HashMap<char, u32>),
     /// A Hugging Face `tokenizer.json`.
-    File(Box<TokenFile>),
+    File(Box<TokenizerFile>),
 }
 
 impl Tokenizer {
     /// Creates the tokenizer that the specification names.
     ///
     /// # Errors
-    /// As [`TokenFile::open`].
-    pub(crate) fn new(text: &TextSpec, form: Form, assets: &Assets) -> Result<Self, DataError> {
+    /// As [`TokenizerFile::open`].
+    pub(crate) fn new(
+        text: &TextSpec,
+        form: TextLayout,
+        assets: &Assets,
+    ) -> Result<Self, DataError> {
         Ok(match &text.tokenizer {
             TokenizerSpec::Bytes => Self::Bytes,
             TokenizerSpec::Characters { characters } => {
                 Self::Characters(characters.chars().zip(0..).collect())
             }
             TokenizerSpec::File { sha256, vocabulary } => {
-                let file = TokenFile::open((sha256, *vocabulary), text, form, assets)?;
+                let file = TokenizerFile::open((sha256, *vocabulary), text, form, assets)?;
                 Self::File(Box::new(file))
             }
         })
@@ -69,36 +73,36 @@ impl Tokenizer {
     }
 
     /// The special tokens before a text.
-    pub(crate) fn before(&self) -> &[u32] {
+    pub(crate) fn leading_special_tokens(&self) -> &[u32] {
         match self {
-            Self::File(file) => file.around()[0],
+            Self::File(file) => file.frame_tokens()[0],
             Self::Bytes | Self::Characters(_) => &[],
         }
     }
 
     /// Splits template text into plain text and the special tokens that it names.
-    pub(crate) fn pieces(&self, text: &str) -> Vec<Piece> {
+    pub(crate) fn split_template(&self, text: &str) -> Vec<PromptSegment> {
         match self {
-            Self::File(file) => file.pieces(text),
-            Self::Bytes | Self::Characters(_) => vec![Piece::Text(text.to_owned())],
+            Self::File(file) => file.split_template(text),
+            Self::Bytes | Self::Characters(_) => vec![PromptSegment::Text(text.to_owned())],
         }
     }
 
     /// Appends the tokens of template text, recognising special tokens by name.
     pub(crate) fn encode_template(&self, text: &str, out: &mut Vec<u32>) {
-        for piece in self.pieces(text) {
+        for piece in self.split_template(text) {
             match piece {
-                Piece::Token(token) => out.push(token),
-                Piece::Text(text) => _ = self.encode(&text, out),
-                Piece::Cell(_) => {}
+                PromptSegment::Token(token) => out.push(token),
+                PromptSegment::Text(text) => _ = self.encode(&text, out),
+                PromptSegment::Cell(_) => {}
             }
         }
     }
 
     /// Returns whether the first word of a text is tokenized as if a space preceded it.
-    pub(crate) fn begins_with_space(&self) -> bool {
+    pub(crate) fn adds_prefix_space(&self) -> bool {
         match self {
-            Self::File(file) => file.begins_with_space(),
+            Self::File(file) => file.adds_prefix_space(),
             Self::Bytes | Self::Characters(_) => false,
         }
     }
@@ -145,14 +149,14 @@ pub(crate) fn windows(tokens: &[u32], context: usize, mut window: impl FnMut(&[f
 /// Builds windows for a masked language model: `context` positions followed by the mask token's ID.
 ///
 /// Each token is in exactly one window. The special tokens that the tokenizer puts around a text surround each window.
-/// They and the separators are input-only and never masked ([`only_read`]).
+/// They and the separators are input-only and never masked ([`input_only_token`]).
 #[derive(Debug)]
 pub(crate) struct MaskedWindows {
     context: usize,
     separator: u32,
     mask: f32,
     /// The special tokens before and after each window's text.
-    around: [Vec<f32>; 2],
+    frame: [Vec<f32>; 2],
 }
 
 impl MaskedWindows {
@@ -163,30 +167,32 @@ impl MaskedWindows {
     pub(crate) fn new(text: &TextSpec, tokenizer: &Tokenizer) -> Result<Self, DataError> {
         let context = text.context as usize;
         let around = match tokenizer {
-            Tokenizer::File(file) => {
-                file.around().map(|tokens| tokens.iter().map(|token| only_read(*token)).collect())
-            }
+            Tokenizer::File(file) => file
+                .frame_tokens()
+                .map(|tokens| tokens.iter().map(|token| input_only_token(*token)).collect()),
             _ => [Vec::new(), Vec::new()],
         };
         let special = around.iter().map(Vec::len).sum::<usize>();
         if special >= context {
-            let problem = format!("adds {special} special tokens to each text, but the context length is {context}");
+            let problem = format!(
+                "adds {special} special tokens to each text, but the context length is {context}"
+            );
             return Err(DataError::Tokenizer { problem });
         }
         let (separator, mask) = (tokenizer.separator(), tokenizer.mask() as f32);
-        Ok(Self { context, separator, mask, around })
+        Ok(Self { context, separator, mask, frame: around })
     }
 
     /// Splits tokens into windows. The input has a separator before, between and after its texts.
     pub(crate) fn cut(&self, tokens: &[u32], mut window: impl FnMut(&[f32])) {
-        let [before, after] = &self.around;
+        let [before, after] = &self.frame;
         let own = tokens.get(1..tokens.len().saturating_sub(1)).unwrap_or_default();
         let mut row = Vec::with_capacity(self.context + 1);
         for part in own.chunks(self.context - before.len() - after.len()) {
             row.clear();
             row.extend_from_slice(before);
             row.extend(part.iter().map(|token| match *token == self.separator {
-                true => only_read(*token),
+                true => input_only_token(*token),
                 false => *token as f32,
             }));
             row.extend_from_slice(after);
@@ -220,7 +226,7 @@ mod tests {
     fn bytes_take_any_text_and_characters_have_one_token_for_the_rest() {
         let encode = |spec: &TokenizerSpec, words: &str| {
             let text = text(4, spec, false);
-            let tokenizer = Tokenizer::new(&text, Form::Windows, &Assets::none()).unwrap();
+            let tokenizer = Tokenizer::new(&text, TextLayout::Windows, &Assets::none()).unwrap();
             let mut out = Vec::new();
             assert!(tokenizer.encode(words, &mut out));
             (out, tokenizer.separator())
@@ -237,7 +243,7 @@ mod tests {
         for (spec, mask, separator) in [(&TokenizerSpec::Bytes, 256.0, 10), (&listed, 4.0, 2)] {
             let text = text(3, spec, true);
             assert_eq!(text.vocabulary(), mask as u32 + 1);
-            let tokenizer = Tokenizer::new(&text, Form::Windows, &Assets::none()).unwrap();
+            let tokenizer = Tokenizer::new(&text, TextLayout::Windows, &Assets::none()).unwrap();
             let cutter = MaskedWindows::new(&text, &tokenizer).unwrap();
             let (mut rows, s) = (Vec::new(), separator);
             cutter.cut(&[s, 1, 0, s, 1, 1, s], |row| rows.push(row.to_vec()));

@@ -5,14 +5,14 @@ pub(crate) const MAX_TOKEN_BYTES: usize = 32;
 
 /// Records which parts of a record were truncated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Fit {
+pub(crate) struct Truncation {
     pub cuts_prompt: bool,
     pub cuts_answer: bool,
 }
 
 /// Returns the token limit for a prompt in a row of `context + 1`: the space that the answer leaves, but at least half
 /// of the row.
-pub(crate) fn prompt_room(context: usize, answer_tokens: usize) -> usize {
+pub(crate) fn max_prompt_tokens(context: usize, answer_tokens: usize) -> usize {
     let row = context + 1;
     row.saturating_sub(answer_tokens.max(1)).max(row / 2)
 }

@@ -11,7 +11,7 @@ impl Mapping {
     /// rules and expressions. Where these disagree the format is empty, and each of them applies its own.
     pub(crate) fn declared_formats(&self) -> BTreeMap<String, (String, ColumnFormat)> {
         let of_rules = self.columns.values().flat_map(|rule| rule.declared_formats());
-        let of_filter = self.rows.iter().flat_map(|rows| rows.declared_formats());
+        let of_filter = self.row_filter.iter().flat_map(|rows| rows.declared_formats());
         let mut formats = BTreeMap::new();
         for (name, format) in of_rules.chain(of_filter) {
             let entry = formats.entry(column_key(name));
@@ -20,7 +20,7 @@ impl Mapping {
                 *known = ColumnFormat::default();
             }
         }
-        let sections = self.written.iter();
+        let sections = self.column_formats.iter();
         formats.extend(sections.map(|(name, own)| (column_key(name), (name.clone(), own.clone()))));
         formats
     }
@@ -28,7 +28,7 @@ impl Mapping {
     /// The stored types, except those of dates with a declared format, which only that format may read.
     pub(super) fn effective_types(&self) -> ColumnTypes {
         let (declared, mut types) =
-            (self.declared_formats(), self.found.types.clone().unwrap_or_default());
+            (self.declared_formats(), self.detected.types.clone().unwrap_or_default());
         types.retain(|name, kind| {
             *kind != ColumnType::Dates || !declared.contains_key(&column_key(name))
         });
@@ -37,15 +37,15 @@ impl Mapping {
 
     /// The stored type of a column of the file.
     pub(crate) fn column_type(&self, column: &str) -> Option<ColumnType> {
-        self.types.of(column)
+        self.types.get(column)
     }
 
     /// Whether a job can depend on a column of the file.
     pub(crate) fn exposes(&self, column: &str) -> bool {
         let key = column_key(column);
         let mut inputs =
-            self.columns.values().flat_map(|rule| rule.inputs()).chain(self.filtered_by());
-        self.others == Others::Keep || inputs.any(|input| column_key(input) == key)
+            self.columns.values().flat_map(|rule| rule.inputs()).chain(self.filter_columns());
+        self.unmapped == Others::Keep || inputs.any(|input| column_key(input) == key)
     }
 
     /// Whether a registration may infer the formats of columns.

@@ -10,7 +10,7 @@ pub(super) struct MissingCodes {
     /// The values of the numeric codes.
     numbers: Vec<f64>,
     /// Whether all numeric codes are integers written without a fraction.
-    are_whole: bool,
+    all_integers: bool,
 }
 
 impl MissingCodes {
@@ -18,8 +18,12 @@ impl MissingCodes {
     pub(super) fn new(texts: Vec<String>) -> Self {
         let texts: Vec<String> = texts.iter().map(|text| text.trim().to_owned()).collect();
         let numbers = texts.iter().map(String::as_bytes).filter(|text| is_number(text));
-        let are_whole = numbers.clone().all(|text| mark(text).is_none());
-        Self { numbers: numbers.filter_map(number::parse).collect(), are_whole, texts }
+        let are_whole = numbers.clone().all(|text| first_non_digit(text).is_none());
+        Self {
+            numbers: numbers.filter_map(number::parse).collect(),
+            all_integers: are_whole,
+            texts,
+        }
     }
 
     /// Returns whether there are no codes.
@@ -33,15 +37,15 @@ impl MissingCodes {
     }
 
     /// Whether a cell's text is a code.
-    pub(super) fn has(&self, text: &[u8]) -> bool {
+    pub(super) fn matches_text(&self, text: &[u8]) -> bool {
         self.texts.iter().any(|code| code.as_bytes() == text)
     }
 
     /// Returns whether a cell equals a code numerically, as `-99.0` equals `-99`.
-    pub(super) fn has_number(&self, row: &Row, at: usize) -> bool {
+    pub(super) fn matches_number(&self, row: &Row, at: usize) -> bool {
         let may_be = || match row.cell(at) {
-            Cell::Text(text) if self.are_whole && row.meaning(at).is_none() => {
-                is_number(text) && may_be_whole(text)
+            Cell::Text(text) if self.all_integers && row.number_override(at).is_none() => {
+                is_number(text) && may_be_integer(text)
             }
             Cell::Text(text) => is_number(text),
             _ => true,
@@ -52,13 +56,13 @@ impl MissingCodes {
     }
 
     /// Clears the cells whose text is a code.
-    pub(super) fn blank(&self, row: &mut Row) {
+    pub(super) fn clear_matching_texts(&self, row: &mut Row) {
         if self.is_empty() {
             return;
         }
         let mut scratch = Vec::new();
         for at in 0..row.len() {
-            if self.has(row.cell(at).text(&mut scratch)) {
+            if self.matches_text(row.cell(at).text(&mut scratch)) {
                 row.set_text(at, b"");
             }
         }
@@ -66,13 +70,13 @@ impl MissingCodes {
 
     /// Marks the numeric value as missing in cells that equal a code in another notation. Their text is kept, because
     /// as a category `9.0` may differ from `9`.
-    pub(super) fn blank_numbers(&self, row: &mut Row) {
+    pub(super) fn clear_matching_numbers(&self, row: &mut Row) {
         if self.numbers.is_empty() {
             return;
         }
         for at in 0..row.len() {
-            if self.has_number(row, at) {
-                row.set_meaning(at, Number::Missing);
+            if self.matches_number(row, at) {
+                row.override_number(at, Number::Missing);
             }
         }
     }
@@ -86,14 +90,14 @@ fn is_number(text: &[u8]) -> bool {
 }
 
 /// The first byte of a number that is neither a digit nor the sign.
-fn mark(text: &[u8]) -> Option<u8> {
+fn first_non_digit(text: &[u8]) -> Option<u8> {
     text.iter().copied().find(|byte| !byte.is_ascii_digit() && *byte != b'-')
 }
 
 /// Returns whether a text could be an integer in a non-plain notation. This pre-check rules out most cells; parsing
 /// each again would take a tenth of the time for a large table.
-fn may_be_whole(text: &[u8]) -> bool {
-    match mark(text) {
+fn may_be_integer(text: &[u8]) -> bool {
+    match first_non_digit(text) {
         None => false,
         Some(b'.') => text.ends_with(b"0") || text.iter().any(|byte| matches!(byte, b'e' | b'E')),
         Some(_) => true,
@@ -103,7 +107,7 @@ fn may_be_whole(text: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mapping::{Mapped, Mapping};
+    use crate::mapping::{MappedTable, Mapping};
     use crate::source::{CsvTable, Table as _};
 
     #[test]
@@ -113,7 +117,7 @@ mod tests {
             row.start(1, 1);
             row.set_text(0, text.as_bytes());
             MissingCodes::new(codes.iter().map(|&code| code.to_owned()).collect())
-                .has_number(&row, 0)
+                .matches_number(&row, 0)
         };
         for text in ["-99.0", "-99.00", "-9.9e1", "-0.99E2"] {
             assert!(found(&["-99"], text), "{text}");
@@ -133,7 +137,7 @@ mod tests {
         let mapping = Mapping::parse(mapping).unwrap();
         let text = "id;a;b\n007;-99.0;-99,00\n5.0;98;-9,9\n99 %;-99;7\n";
         let mut table =
-            Mapped::new(Box::new(CsvTable::new(text.as_bytes(), b';').unwrap()), &mapping);
+            MappedTable::new(Box::new(CsvTable::new(text.as_bytes(), b';').unwrap()), &mapping);
         let columns = ["id", "a", "b", "twice", "or_one", "own"].map(str::to_owned);
         table.select(&columns).unwrap();
         let (mut row, mut rows, mut texts) = (Row::default(), Vec::new(), Vec::new());
@@ -141,7 +145,7 @@ mod tests {
             rows.push([0, 1, 2, 3, 4, 5].map(|at| match row.number(at) {
                 Number::Finite(number) => Some(number),
                 Number::Missing => None,
-                Number::Bad => panic!("column {at}"),
+                Number::Invalid => panic!("column {at}"),
             }));
             texts.push(String::from_utf8(row.cell(1).text(&mut Vec::new()).to_vec()).unwrap());
         }

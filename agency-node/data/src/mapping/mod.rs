@@ -28,16 +28,16 @@ pub use self::fields::Unmapped as Others;
 use self::fields::{DetectedFormat, DetectedPart, Fields};
 use self::missing::MissingCodes;
 use self::rule::Rule;
-pub use self::table::Mapped;
+pub use self::table::MappedTable;
 pub use crate::error::MappingError;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{
-    ColumnTypes, CsvForm, Format, Layout, Part, Quoting, Reading, Shape, Zone, column_key,
+    ColumnTypes, CsvDialect, Format, Layout, Part, Quoting, ReadOptions, Shape, Zone, column_key,
 };
 use tributary_value::matching::fold;
 
 /// Maximum size of a mapping file in bytes.
-const MAX_LENGTH: usize = 4 << 20;
+const MAX_MAPPING_BYTES: usize = 4 << 20;
 
 /// A validated mapping.
 #[derive(Debug, Clone, Default)]
@@ -48,17 +48,17 @@ pub struct Mapping {
     quoting: Option<Quoting>,
     folder_columns: Option<Vec<String>>,
     infer_formats: Option<bool>,
-    found: DetectedFormat,
+    detected: DetectedFormat,
     stored_encoding: Option<&'static Encoding>,
     types: ColumnTypes,
     encoding: Option<&'static Encoding>,
     /// The time zone in which timestamps are interpreted, if one is declared.
     zone: Option<Zone>,
     picture: Option<Shape>,
-    written: BTreeMap<String, ColumnFormat>,
-    others: Others,
+    column_formats: BTreeMap<String, ColumnFormat>,
+    unmapped: Others,
     missing: MissingCodes,
-    rows: Option<Expression>,
+    row_filter: Option<Expression>,
     columns: BTreeMap<String, Rule>,
 }
 
@@ -73,10 +73,10 @@ impl Mapping {
     /// # Errors
     /// An error that names the invalid rule and the problem.
     pub fn parse(text: &str) -> Result<Self, MappingError> {
-        if text.len() > MAX_LENGTH {
+        if text.len() > MAX_MAPPING_BYTES {
             return Err(MappingError::new(
                 MappingError::WHOLE_FILE,
-                format!("more than {MAX_LENGTH} bytes"),
+                format!("more than {MAX_MAPPING_BYTES} bytes"),
             ));
         }
         let fields: Fields = toml::from_str(text).map_err(|e| {
@@ -108,10 +108,10 @@ impl Mapping {
         }
         // For datasets registered before column types were stored, text functions receive dates as the file writes
         // them.
-        let spells_days = fields.found.types.is_some();
+        let normalises_dates = fields.found.types.is_some();
         let mut rows = fields.rows.as_deref().map(Expression::parse).transpose();
         if let Ok(Some(rows)) = &mut rows {
-            rows.spell_days(spells_days);
+            rows.set_date_normalisation(normalises_dates);
         }
         let dated = fields.written.iter().filter(|(_, written)| written.date.is_some());
         let dated: BTreeSet<String> = dated.map(|(column, _)| column_key(column)).collect();
@@ -121,9 +121,9 @@ impl Mapping {
             if name.trim() != name || name.is_empty() {
                 return Err(error("a column's name must not begin or end with blanks".into()));
             }
-            let mut rule = Rule::check(&name, rule).map_err(error)?;
+            let mut rule = Rule::from_fields(&name, rule).map_err(error)?;
             rule.zone = zone.clone().unwrap_or_default();
-            rule.spell_days(spells_days);
+            rule.set_date_normalisation(normalises_dates);
             rule.has_dates = rule.inputs().iter().any(|column| dated.contains(&column_key(column)));
             columns.insert(name.clone(), rule);
         }
@@ -136,14 +136,14 @@ impl Mapping {
             infer_formats: fields.file.infer_formats,
             types: ColumnTypes::default(),
             stored_encoding,
-            found: fields.found,
+            detected: fields.found,
             encoding,
             zone,
             picture: fields.file.picture,
-            written: fields.written,
-            others: fields.unmapped,
+            column_formats: fields.written,
+            unmapped: fields.unmapped,
             missing: MissingCodes::new(fields.missing),
-            rows: rows.map_err(|problem| MappingError::new("rows", problem))?,
+            row_filter: rows.map_err(|problem| MappingError::new("rows", problem))?,
             columns,
         };
         mapping.types = mapping.effective_types();
@@ -151,29 +151,29 @@ impl Mapping {
     }
 
     /// Returns the options for reading a file. Settings that the mapping omits are inferred from the file name.
-    pub fn reading(&self, path: &Path) -> Reading {
-        let of_name = Reading::of(path);
+    pub fn read_options(&self, path: &Path) -> ReadOptions {
+        let of_name = ReadOptions::from_path(path);
         let by_layout = self.part.layout.as_ref().map(|_| Format::Fixed);
-        let DetectedPart { sheet, member } = self.found.part.clone();
-        Reading {
+        let DetectedPart { sheet, member } = self.detected.part.clone();
+        ReadOptions {
             format: self.format.or(by_layout).unwrap_or(of_name.format),
             part: self.part.clone().or(Part { sheet, member, ..Part::default() }),
-            csv: CsvForm {
+            csv: CsvDialect {
                 delimiter: self.delimiter,
                 // Defaults for older registrations: the first non-empty line is the header, and quoted cells may span
                 // any number of lines.
-                above: Some(self.found.lines_above.unwrap_or(0)),
-                header: self.found.header_lines,
-                multiline: Some(self.found.multiline.unwrap_or(true)),
-                texts: self.found.texts,
-                quoting: self.quoting.or(self.found.quoting),
+                lines_above: Some(self.detected.lines_above.unwrap_or(0)),
+                header_lines: self.detected.header_lines,
+                multiline: Some(self.detected.multiline.unwrap_or(true)),
+                text_rule: self.detected.texts,
+                quoting: self.quoting.or(self.detected.quoting),
             },
             encoding: self.encoding,
             zone: self.zone(),
             shape: self.picture,
             types: self.types.clone(),
             stored_encoding: self.stored_encoding,
-            folder_columns: self.folder_columns.clone().or_else(|| self.found.columns.clone()),
+            folder_columns: self.folder_columns.clone().or_else(|| self.detected.columns.clone()),
             ..of_name
         }
     }
@@ -184,7 +184,7 @@ impl Mapping {
     }
 
     /// Whether `[file]` names the format.
-    pub fn names_format(&self) -> bool {
+    pub fn declares_format(&self) -> bool {
         self.format.is_some()
     }
 
@@ -203,7 +203,7 @@ impl Mapping {
     /// As [`Mapping::check`].
     pub fn check_person(&self, person: &str) -> Result<(), MappingError> {
         match self.rule(person).map(|(_, rule)| rule) {
-            Some(rule) if rule.merges() => Err(MappingError::new(
+            Some(rule) if rule.may_merge_values() => Err(MappingError::new(
                 format!("columns.{person}"),
                 "the job counts persons by this column, and values, a unit, a date or an expression other than a \
                  column's name could give two people the same identifier: use only from",
@@ -213,8 +213,8 @@ impl Mapping {
     }
 
     /// Returns the column formats declared under `[written]`.
-    pub fn written(&self) -> &BTreeMap<String, ColumnFormat> {
-        &self.written
+    pub fn column_formats(&self) -> &BTreeMap<String, ColumnFormat> {
+        &self.column_formats
     }
 
     /// Returns the source columns from which a job's column is derived.
@@ -230,7 +230,7 @@ impl Mapping {
     }
 
     /// Returns whether the mapping declares a time zone.
-    pub fn has_clock(&self) -> bool {
+    pub fn has_time_zone(&self) -> bool {
         self.zone.is_some()
     }
 
@@ -239,29 +239,30 @@ impl Mapping {
     }
 
     /// Returns whether a rule or the row filter reads this timestamp column although no time zone is declared.
-    pub fn lacks_clock(&self, column: &str) -> bool {
+    pub fn lacks_time_zone(&self, column: &str) -> bool {
         let key = fold(column);
         let reads = |inputs: &[String]| inputs.iter().any(|input| fold(input) == key);
         let of_rules = || self.columns.values().any(|rule| reads(rule.inputs()));
-        let of_rows = || self.rows.as_ref().is_some_and(|rows| reads(rows.columns()));
+        let of_rows = || self.row_filter.as_ref().is_some_and(|rows| reads(rows.columns()));
         self.zone.is_none() && (of_rules() || of_rows())
     }
 
     /// Returns whether the mapping has a row filter.
-    pub fn filters(&self) -> bool {
-        self.rows.is_some()
+    pub fn has_row_filter(&self) -> bool {
+        self.row_filter.is_some()
     }
 
     /// Returns whether the file's format was detected and stored at registration.
-    pub fn knows_form(&self) -> bool {
-        let DetectedFormat { lines_above, multiline, quoting, encoding, columns, .. } = &self.found;
+    pub fn has_detected_format(&self) -> bool {
+        let DetectedFormat { lines_above, multiline, quoting, encoding, columns, .. } =
+            &self.detected;
         let knows_csv = lines_above.is_some() || multiline.is_some() || quoting.is_some();
         knows_csv || encoding.is_some() || columns.is_some()
     }
 
     /// Returns whether the column types were stored at registration.
-    pub fn knows_types(&self) -> bool {
-        self.found.types.is_some()
+    pub fn has_column_types(&self) -> bool {
+        self.detected.types.is_some()
     }
 
     /// Finds a column's rule with the same name folding as for columns, so that a job cannot bypass the rule for `zip`
@@ -275,7 +276,7 @@ impl Mapping {
     }
 
     /// Returns the name of the mapped column that `column` refers to, if a rule matches.
-    pub fn made_for(&self, column: &str) -> Option<&str> {
+    pub fn mapped_name(&self, column: &str) -> Option<&str> {
         self.rule(column).map(|(name, _)| name.as_str())
     }
 
@@ -299,6 +300,9 @@ fn encoding(label: &str) -> Result<&'static Encoding, MappingError> {
 fn single_byte(delimiter: char) -> Result<u8, MappingError> {
     match u8::try_from(delimiter) {
         Ok(byte) if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(byte),
-        _ => Err(MappingError::new("file.delimiter", "must be one ASCII character other than a quote")),
+        _ => Err(MappingError::new(
+            "file.delimiter",
+            "must be one ASCII character other than a quote",
+        )),
     }
 }

@@ -11,7 +11,7 @@ use crate::source::column_format::{ColumnFormat, check_date};
 use crate::source::{Cell, Number, Row, Zone};
 use tributary_value::calendar::Pattern;
 use tributary_value::matching::{ValueIndex, is_missing};
-use tributary_value::number::with_comma;
+use tributary_value::number::parse_with_decimal_comma;
 
 /// A validated rule.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ struct CodeTable {
     /// default.
     listed: ValueIndex,
     /// The target value of each code in `listed`.
-    meanings: Vec<String>,
+    targets: Vec<String>,
     others: Unlisted,
 }
 
@@ -57,14 +57,14 @@ enum Unlisted {
 
 impl Rule {
     /// Sets whether text functions receive dates in canonical form.
-    pub(super) fn spell_days(&mut self, spells_days: bool) {
+    pub(super) fn set_date_normalisation(&mut self, normalises_dates: bool) {
         if let Origin::Expression(expression) = &mut self.origin {
-            expression.spell_days(spells_days);
+            expression.set_date_normalisation(normalises_dates);
         }
     }
 
     /// Validates the settings of the column `name` and builds its rule.
-    pub(super) fn check(name: &str, fields: Column) -> Result<Self, String> {
+    pub(super) fn from_fields(name: &str, fields: Column) -> Result<Self, String> {
         let origin = match (fields.from, fields.expr) {
             (Some(_), Some(_)) => return Err("set either from or expr, not both".into()),
             (Some(from), None) if from.trim().is_empty() => return Err("from is empty".into()),
@@ -95,7 +95,9 @@ impl Rule {
             (None, ..) => {
                 return Err("default and keep_others require values".into());
             }
-            (Some(_), Some(_), true) => return Err("set either default or keep_others, not both".into()),
+            (Some(_), Some(_), true) => {
+                return Err("set either default or keep_others, not both".into());
+            }
             (Some(values), _, _) if values.is_empty() => return Err("values is empty".into()),
             (Some(values), default, keep) => {
                 let others = match default {
@@ -114,7 +116,7 @@ impl Rule {
                     Unlisted::Kept | Unlisted::Value(_) => ValueIndex::default(),
                 };
                 Some(CodeTable {
-                    meanings: values.values().cloned().collect(),
+                    targets: values.values().cloned().collect(),
                     listed,
                     values,
                     others,
@@ -157,7 +159,7 @@ impl Rule {
     }
 
     /// Returns whether the rule can map two different cells to the same value.
-    pub(super) fn merges(&self) -> bool {
+    pub(super) fn may_merge_values(&self) -> bool {
         let renamed = match &self.origin {
             Origin::Column(_) => true,
             Origin::Expression(expression) => expression.is_column(),
@@ -168,7 +170,7 @@ impl Rule {
 
     /// Returns whether the rule leaves non-missing cells unchanged.
     pub(super) fn only_renames(&self) -> bool {
-        matches!(self.origin, Origin::Column(_)) && !self.merges()
+        matches!(self.origin, Origin::Column(_)) && !self.may_merge_values()
     }
 
     /// Whether it has a code table.
@@ -181,19 +183,20 @@ impl Rule {
     pub(super) fn apply(
         &self,
         row: &Row,
-        places: &[usize],
+        positions: &[usize],
         out: (&mut Row, usize),
         unlisted: impl FnOnce(&str),
     ) {
         let (out, at) = out;
         match &self.origin {
             Origin::Column(_) => {
-                let cell = places.first().map_or(Cell::Missing, |place| row.cell(*place));
-                let meaning =
-                    places.first().and_then(|place| match self.missing.has_number(row, *place) {
+                let cell = positions.first().map_or(Cell::Missing, |position| row.cell(*position));
+                let meaning = positions.first().and_then(|position| {
+                    match self.missing.matches_number(row, *position) {
                         true => Some(Number::Missing),
-                        false => row.meaning(*place),
-                    });
+                        false => row.number_override(*position),
+                    }
+                });
                 let is_number = self.codes.is_none() && self.date.is_none();
                 let converts = self.linear.is_some() || self.has_comma();
                 match meaning.filter(|_| is_number) {
@@ -202,29 +205,31 @@ impl Rule {
                         self.convert(Cell::Real(number), out, at);
                     }
                     meaning => {
-                        self.finish(cell, out, at, unlisted);
-                        meaning.into_iter().for_each(|number| out.set_meaning(at, number));
+                        self.transform(cell, out, at, unlisted);
+                        meaning.into_iter().for_each(|number| out.override_number(at, number));
                         // A code table or a format restricts what a job may see, and cannot apply to a list.
-                        let list = places
+                        let list = positions
                             .first()
-                            .and_then(|place| row.list(*place))
+                            .and_then(|position| row.list(*position))
                             .filter(|_| self.only_renames());
                         list.into_iter().for_each(|json| out.set_list(at, json));
                     }
                 }
             }
-            Origin::Expression(expression) => match expression.value(row, places, &self.zone) {
+            Origin::Expression(expression) => match expression.value(row, positions, &self.zone) {
                 Value::Missing => {}
-                Value::Bad if expression.lacks_date(row, places, &self.zone) => out.set_no_date(at),
-                Value::Bad => out.set_real(at, f64::NAN),
+                Value::Invalid if expression.has_invalid_date(row, positions, &self.zone) => {
+                    out.set_invalid_date(at)
+                }
+                Value::Invalid => out.set_real(at, f64::NAN),
                 // Adding 0 turns -0 into 0.
-                Value::Number(value) => self.finish(Cell::Real(value + 0.0), out, at, unlisted),
-                Value::Truth(truth) => {
-                    self.finish(Cell::Integer(i64::from(truth)), out, at, unlisted);
+                Value::Number(value) => self.transform(Cell::Real(value + 0.0), out, at, unlisted),
+                Value::Boolean(truth) => {
+                    self.transform(Cell::Integer(i64::from(truth)), out, at, unlisted);
                 }
                 Value::Text(text) => match text.trim() {
                     "" => {}
-                    text => self.finish(Cell::Text(text.as_bytes()), out, at, unlisted),
+                    text => self.transform(Cell::Text(text.as_bytes()), out, at, unlisted),
                 },
             },
         }
@@ -232,10 +237,10 @@ impl Rule {
 
     fn is_missing(&self, cell: Cell<'_>) -> bool {
         let mut scratch = Vec::new();
-        self.missing.has(cell.text(&mut scratch))
+        self.missing.matches_text(cell.text(&mut scratch))
     }
 
-    fn finish(&self, cell: Cell<'_>, out: &mut Row, at: usize, unlisted: impl FnOnce(&str)) {
+    fn transform(&self, cell: Cell<'_>, out: &mut Row, at: usize, unlisted: impl FnOnce(&str)) {
         let is_plain = self.missing.is_empty() && self.codes.is_none() && self.date.is_none();
         if is_plain && self.linear.is_none() && !self.has_comma() {
             return out.set_cell(at, cell);
@@ -245,7 +250,7 @@ impl Rule {
             let Ok(text) = std::str::from_utf8(cell.text(&mut scratch)) else {
                 return out.set_cell(at, cell);
             };
-            if text.is_empty() || self.missing.has(text.as_bytes()) {
+            if text.is_empty() || self.missing.matches_text(text.as_bytes()) {
                 return;
             }
             if let Some((date, first_year)) = &self.date {
@@ -256,17 +261,20 @@ impl Rule {
                 let found = || read("YYYY-MM-DD", None).filter(|_| is_standard);
                 let moment = read(date, *first_year).or_else(found);
                 let moment =
-                    moment.map(|(moment, offset)| self.zone.told(moment, offset).to_string());
+                    moment.map(|(moment, offset)| self.zone.to_local(moment, offset).to_string());
                 return match (&moment, &self.codes) {
-                    (None, _) => out.set_no_date(at),
+                    (None, _) => out.set_invalid_date(at),
                     (Some(date), None) => out.set_text(at, date.as_bytes()),
                     (Some(date), Some(codes)) => {
-                        out.set_text(at, codes.of(date, unlisted).unwrap_or_default().as_bytes());
+                        out.set_text(
+                            at,
+                            codes.translate(date, unlisted).unwrap_or_default().as_bytes(),
+                        );
                     }
                 };
             }
             if let Some(codes) = &self.codes {
-                return match codes.of(text, unlisted) {
+                return match codes.translate(text, unlisted) {
                     None => {}
                     Some(value) => self.convert(Cell::Text(value.as_bytes()), out, at),
                 };
@@ -277,13 +285,13 @@ impl Rule {
 
     fn convert(&self, cell: Cell<'_>, out: &mut Row, at: usize) {
         let number = match cell {
-            Cell::Text(text) if self.has_comma() => with_point(text),
+            Cell::Text(text) if self.has_comma() => parse_decimal_comma(text),
             cell => cell.number(),
         };
         match (number, self.linear) {
             (Number::Missing, _) => {}
             // Non-numeric text is invalid if a unit conversion applies, and is otherwise kept.
-            (Number::Bad, Some(_)) => out.set_real(at, f64::NAN),
+            (Number::Invalid, Some(_)) => out.set_real(at, f64::NAN),
             (Number::Finite(value), Some((scale, offset))) => {
                 out.set_real(at, value * scale + offset);
             }
@@ -294,12 +302,12 @@ impl Rule {
 }
 
 impl CodeTable {
-    fn of<'a>(&'a self, code: &'a str, unlisted: impl FnOnce(&str)) -> Option<&'a str> {
+    fn translate<'a>(&'a self, code: &'a str, unlisted: impl FnOnce(&str)) -> Option<&'a str> {
         if let Some(value) = self.values.get(code) {
             return Some(value);
         }
         if let Some(number) = self.listed.find(code.as_bytes()) {
-            return self.meanings.get(number as usize).map(String::as_str);
+            return self.targets.get(number as usize).map(String::as_str);
         }
         if matches!(self.others, Unlisted::Missing) && is_missing(code.as_bytes()) {
             return None;
@@ -314,10 +322,10 @@ impl CodeTable {
 }
 
 /// Parses a number with a decimal comma and optional points as thousands separators.
-fn with_point(text: &[u8]) -> Number {
-    match std::str::from_utf8(text).ok().and_then(with_comma) {
+fn parse_decimal_comma(text: &[u8]) -> Number {
+    match std::str::from_utf8(text).ok().and_then(parse_with_decimal_comma) {
         Some(value) => Number::Finite(value),
         None if is_missing(text) => Number::Missing,
-        None => Number::Bad,
+        None => Number::Invalid,
     }
 }

@@ -11,7 +11,7 @@ use crate::{Assets, Dataset};
 fn mapped(mapping: &str, table: &str, columns: &[&str]) -> Result<Vec<String>, DataError> {
     let mapping = Mapping::parse(mapping)?;
     let inner = CsvTable::new(table.as_bytes(), mapping.delimiter.unwrap_or(b','))?;
-    let mut table = Mapped::new(Box::new(inner), &mapping);
+    let mut table = MappedTable::new(Box::new(inner), &mapping);
     table.select(&columns.iter().map(|c| (*c).to_owned()).collect::<Vec<_>>())?;
     let (mut row, mut out, mut scratch) = (Row::default(), Vec::new(), Vec::new());
     while table.next(&mut row)? {
@@ -125,13 +125,13 @@ fn two_agencies_that_name_things_differently_have_the_same_table() {
     let (north, south) = (Mapping::parse(NORTH.0).unwrap(), Mapping::parse(SOUTH.0).unwrap());
     north.check(&spec()).unwrap();
     south.check(&spec()).unwrap();
-    let reading = north.reading(Path::new("x.txt"));
+    let reading = north.read_options(Path::new("x.txt"));
     assert_eq!((reading.format, reading.csv.delimiter), (Format::Csv, Some(b';')));
-    let north_table = CsvTable::written(NORTH.1.as_bytes(), reading.csv, None).unwrap();
+    let north_table = CsvTable::with_dialect(NORTH.1.as_bytes(), reading.csv, None).unwrap();
     let tables: [(Box<dyn Table>, &Mapping); 2] =
         [(Box::new(north_table), &north), (Box::new(JsonLines::new(SOUTH.1.as_bytes())), &south)];
     let read = tables.map(|(inner, mapping)| {
-        let mut table = Mapped::new(inner, mapping);
+        let mut table = MappedTable::new(inner, mapping);
         Dataset::read_table(&mut table, &spec(), &Assets::none()).unwrap()
     });
     let seen = |data: &Dataset| {
@@ -253,7 +253,7 @@ fn a_filter_depends_on_a_row_alone() {
 
 #[test]
 fn a_clock_is_missed_where_a_rule_works_with_moments() {
-    let lacks = |mapping: &str| Mapping::parse(mapping).unwrap().lacks_clock("Seen At");
+    let lacks = |mapping: &str| Mapping::parse(mapping).unwrap().lacks_time_zone("Seen At");
     assert!(!lacks(""), "nobody asks for the hour");
     assert!(lacks("[columns.hour]\nexpr = \"hour(`seen at`)\""));
     assert!(lacks("rows = \"year(`Seen At`) > 2020\""));

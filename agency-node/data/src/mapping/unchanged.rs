@@ -11,7 +11,7 @@ impl Mapping {
     pub(crate) fn codes_if_unchanged(&self, column: &str) -> Option<Vec<String>> {
         let rule = self.rule(column).map(|(_, rule)| rule);
         let inputs: Vec<String> = self.inputs(column).iter().map(|input| fold(input)).collect();
-        let is_written = self.written.keys().any(|name| inputs.contains(&fold(name)));
+        let is_written = self.column_formats.keys().any(|name| inputs.contains(&fold(name)));
         if is_written || rule.is_some_and(|rule| !rule.only_renames()) {
             return None;
         }
@@ -21,11 +21,11 @@ impl Mapping {
 
     /// Returns a copy of the mapping whose row filter accepts every row.
     pub(crate) fn unfiltered(&self) -> Self {
-        Self { rows: self.rows.as_ref().map(Expression::always), ..self.clone() }
+        Self { row_filter: self.row_filter.as_ref().map(Expression::always_true), ..self.clone() }
     }
 
     /// Returns the source columns that the row filter reads.
-    pub(crate) fn filtered_by(&self) -> &[String] {
-        self.rows.as_ref().map_or(&[], |rows| rows.columns())
+    pub(crate) fn filter_columns(&self) -> &[String] {
+        self.row_filter.as_ref().map_or(&[], |rows| rows.columns())
     }
 }

@@ -11,11 +11,11 @@ use tributary_job::plan::MAX_RECORDS_PER_NODE;
 use tributary_job::query::{Column, QuerySpec, Truth};
 
 use super::QuerySums;
-use super::cells::{CellValue, Cells};
-use super::condition::{Condition, place, seen};
-use super::draw::mixed;
+use super::cells::{CellDecoder, CellValue};
+use super::condition::{Condition, column_index, value_at};
+use super::sampling::splitmix;
 use crate::error::DataError;
-use crate::persons::Name;
+use crate::persons::PersonKey;
 use crate::source::{Row, Table};
 
 /// Reads a table to its end. The second result has the counts for the agency's own log, and no sums.
@@ -28,11 +28,12 @@ pub fn read_analysis_table(
     rng: &mut dyn CryptoRng,
 ) -> Result<(analyses::Table, QuerySums), DataError> {
     let names = spec.analysis.iter().flat_map(|analysis| analysis.method().columns());
-    let variables: Vec<(usize, &Column)> =
-        names.filter_map(|name| Some((place(&name, spec), spec.columns.get(&name)?))).collect();
+    let variables: Vec<(usize, &Column)> = names
+        .filter_map(|name| Some((column_index(&name, spec), spec.columns.get(&name)?)))
+        .collect();
     let person_place = super::select_columns(table, spec)?;
     let (mut cells, filter) =
-        (Cells::of(spec, table.zone()), Condition::of(spec.filter.as_ref(), spec));
+        (CellDecoder::new(spec, table.zone()), Condition::from_filter(spec.filter.as_ref(), spec));
     let mut units = analyses::Table::new(0, variables.len());
     let mut persons =
         spec.person.as_ref().map(|person| PersonRows::new(person.records, rng.next_u64()));
@@ -41,19 +42,21 @@ pub fn read_analysis_table(
     while table.next(&mut row)? {
         rows += 1;
         // The plan's allowance for rounding errors covers no more rows.
-        let is_usable = row.defect().is_none() && row.is_text() && rows <= MAX_RECORDS_PER_NODE;
-        if !is_usable || (persons.is_some() && !row.identifies(person_place)) {
+        let is_usable = row.defect().is_none() && row.is_utf8() && rows <= MAX_RECORDS_PER_NODE;
+        if !is_usable || (persons.is_some() && !row.is_valid_identifier(person_place)) {
             unread += 1;
             continue;
         }
         let read = cells.read(&row);
-        let matches = filter.holds(read) == Truth::Yes;
+        let matches = filter.evaluate(read) == Truth::Yes;
         values.clear();
-        values.extend(variables.iter().map(|(at, column)| encode(seen(read, *at), column)));
+        values.extend(variables.iter().map(|(at, column)| encode(value_at(read, *at), column)));
         match &mut persons {
-            Some(persons) => {
-                persons.add(Name::of(row.cell(person_place).text(&mut scratch)), matches, &values)
-            }
+            Some(persons) => persons.add(
+                PersonKey::new(row.cell(person_place).text(&mut scratch)),
+                matches,
+                &values,
+            ),
             None if matches => units.push_unit(&values),
             None => units.push_discarded_unit(&values),
         }
@@ -61,8 +64,17 @@ pub fn read_analysis_table(
     if let Some(persons) = persons {
         persons.move_into(&mut units, variables.len());
     }
-    let (bad_numbers, beyond) = (cells.bad_numbers, cells.beyond(spec));
-    Ok((units, QuerySums { sums: Vec::new(), rows, unread, bad_numbers, beyond }))
+    let (bad_numbers, beyond) = (cells.bad_numbers, cells.clamped_columns(spec));
+    Ok((
+        units,
+        QuerySums {
+            sums: Vec::new(),
+            rows,
+            skipped_rows: unread,
+            bad_numbers,
+            clamped_columns: beyond,
+        },
+    ))
 }
 
 /// Encodes a cell as [`analyses::VariableKind`] describes.
@@ -83,7 +95,7 @@ struct PersonRows {
     limit: usize,
     key: u64,
     /// Each person's number in the order of first appearance, and the number of their rows so far.
-    persons: HashMap<Name, (u32, u32)>,
+    persons: HashMap<PersonKey, (u32, u32)>,
     rows: Vec<RankedRow>,
     /// Row-major, in the order of the table.
     cells: Vec<f64>,
@@ -109,7 +121,7 @@ impl PersonRows {
         }
     }
 
-    fn add(&mut self, name: Name, matches: bool, values: &[f64]) {
+    fn add(&mut self, name: PersonKey, matches: bool, values: &[f64]) {
         let next = self.persons.len() as u32;
         let (person, count) = self.persons.entry(name).or_insert((next, 0));
         *count += 1;
@@ -118,7 +130,7 @@ impl PersonRows {
         let rank = if counts_all {
             0
         } else {
-            mixed(name.numbers().fold(self.key, mixed), u64::from(*count))
+            splitmix(name.words().fold(self.key, splitmix), u64::from(*count))
         };
         let index = self.rows.len() as u32;
         self.rows.push(RankedRow { person: *person, fails_filter: !matches, rank, index });

@@ -6,7 +6,7 @@ use tributary_job::analyses::{Contribution, RoundProgram, Sensitivity, Unit, sum
 use tributary_job::query::QuerySpec;
 
 use super::read_analysis_table;
-use crate::source::{CsvForm, CsvTable};
+use crate::source::{CsvDialect, CsvTable};
 
 /// Sums a unit, its rows, and their first cells that are present.
 struct Totals;
@@ -34,7 +34,7 @@ fn totals(rows: &str, records_per_person: Option<u32>) -> Vec<f64> {
     }))
     .unwrap();
     let text = format!("id,x,keep\n{rows}");
-    let mut table = CsvTable::written(text.as_bytes(), CsvForm::default(), None).unwrap();
+    let mut table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
     let (units, _) =
         read_analysis_table(&mut table, &spec, &mut rand_chacha::ChaCha20Rng::from_seed([7; 32]))
             .unwrap();

@@ -6,21 +6,21 @@
 
 use rand_core::CryptoRng;
 
-use super::cells::{CellValue, Cells, Counts};
-use super::draw::Who;
+use super::cells::{CellDecoder, CellValue, Counts};
 use super::persons::Persons;
-use super::sums::{Columns, Placed, Sums, Vectors};
+use super::sampling::PersonRef;
+use super::sums::{BatchAccumulator, BatchMatches, Columns, Sums};
 use crate::error::DataError;
-use crate::persons::Name;
-use crate::source::batch::Coded;
+use crate::persons::PersonKey;
+use crate::source::batch::EncodedColumn;
 use crate::source::{Batch, Table};
 
 /// The interpreted cells of the selected columns, by column and dictionary code. The person column, if any, is last.
-struct Meanings {
+struct DecodedColumns {
     values: Vec<Vec<CellValue>>,
     counts: Vec<Vec<Counts>>,
     /// Per code, the person's key (`None` without an identifier) and the person, who is looked up on first use.
-    names: Vec<(Option<Name>, Option<Who>)>,
+    person_keys: Vec<(Option<PersonKey>, Option<PersonRef>)>,
 }
 
 /// Adds all batches of a table whose columns are already selected. Returns the number of rows, and the number that are
@@ -28,24 +28,24 @@ struct Meanings {
 ///
 /// # Errors
 /// If reading the file fails.
-pub(super) fn count(
+pub(super) fn scan_batches(
     table: &mut dyn Table,
-    cells: &mut Cells,
+    cells: &mut CellDecoder,
     (sums, mut persons): (&mut Sums<'_>, Option<&mut Persons>),
     rng: &mut dyn CryptoRng,
 ) -> Result<(u64, u64), DataError> {
     let values = vec![Vec::new(); cells.len()];
-    let mut meanings = Meanings { values, counts: Vec::new(), names: Vec::new() };
-    let (mut batch, mut vectors) = (Batch::default(), Vectors::of(sums));
+    let mut decoded = DecodedColumns { values, counts: Vec::new(), person_keys: Vec::new() };
+    let (mut batch, mut vectors) = (Batch::default(), BatchAccumulator::new(sums));
     let (mut rows, mut read) = (0, 0);
     while table.next_batch(&mut batch)? {
         rows += batch.rows as u64 + batch.defective;
-        meanings.take(&mut batch, cells);
-        let columns = Columns { batch: &batch, values: &meanings.values };
+        decoded.decode(&mut batch, cells);
+        let columns = Columns { batch: &batch, values: &decoded.values };
         read += match &mut persons {
             Some(persons) => {
-                let placed = vectors.show(&columns, sums);
-                meanings.add_to((&batch, placed.as_slice()), (sums, persons), rng)
+                let matches = vectors.match_batch(&columns, sums);
+                decoded.add_by_person((&batch, matches.as_slice()), (sums, persons), rng)
             }
             None => {
                 vectors.add(&columns, sums, rng);
@@ -56,17 +56,17 @@ pub(super) fn count(
     Ok((rows, rows - read))
 }
 
-impl Meanings {
+impl DecodedColumns {
     /// Interprets the new dictionary entries, removes rows that are not UTF-8, and updates the cell counters for the
     /// remaining rows.
     #[inline(never)]
-    fn take(&mut self, batch: &mut Batch, cells: &mut Cells) {
+    fn decode(&mut self, batch: &mut Batch, cells: &mut CellDecoder) {
         self.counts.resize_with(batch.columns.len(), Vec::new);
         for (at, (column, counts)) in batch.columns.iter().zip(&mut self.counts).enumerate() {
-            let fresh = &column.fresh;
+            let fresh = &column.new_cells;
             match self.values.get_mut(at) {
                 Some(values) => {
-                    values.truncate(column.known);
+                    values.truncate(column.known_codes);
                     column.update(counts, |place| {
                         let (value, counts) = cells.cell(at, fresh, place);
                         values.push(value);
@@ -75,37 +75,37 @@ impl Meanings {
                 }
                 None => {
                     let mut scratch = Vec::new();
-                    column.update(&mut self.names, |at| {
-                        let name = || Name::of(fresh.cell(at).text(&mut scratch));
-                        (fresh.identifies(at).then(name), None)
+                    column.update(&mut self.person_keys, |at| {
+                        let name = || PersonKey::new(fresh.cell(at).text(&mut scratch));
+                        (fresh.is_valid_identifier(at).then(name), None)
                     });
                     column.update(counts, |_| Counts::NONE);
                 }
             }
-            if !fresh.is_text() {
-                let counts = counts.iter_mut().skip(column.known).enumerate();
-                let foreign = counts.filter(|(place, _)| !fresh.is_text_at(*place));
-                foreign.for_each(|(_, counts)| *counts = Counts::FOREIGN);
+            if !fresh.is_utf8() {
+                let counts = counts.iter_mut().skip(column.known_codes).enumerate();
+                let foreign = counts.filter(|(place, _)| !fresh.is_utf8_at(*place));
+                foreign.for_each(|(_, counts)| *counts = Counts::NOT_UTF8);
             }
         }
         let mut totals = self.totals(batch);
-        if totals.iter().any(|total| total.has_foreign()) {
+        if totals.iter().any(|total| total.has_non_utf8()) {
             let mut keep = vec![true; batch.rows];
             for (column, counts) in batch.columns.iter().zip(&self.counts) {
-                let rows = keep.iter_mut().zip(column.each(counts, Counts::NONE));
-                rows.for_each(|(keep, counts)| *keep &= !counts.has_foreign());
+                let rows = keep.iter_mut().zip(column.lookup_rows(counts, Counts::NONE));
+                rows.for_each(|(keep, counts)| *keep &= !counts.has_non_utf8());
             }
             batch.retain(&keep);
             totals = self.totals(batch);
         }
-        totals.into_iter().enumerate().for_each(|(at, total)| cells.count(at, total));
+        totals.into_iter().enumerate().for_each(|(at, total)| cells.add_counts(at, total));
     }
 
     #[inline(never)]
     fn totals(&self, batch: &Batch) -> Vec<Counts> {
         let columns = batch.columns.iter().zip(&self.counts);
-        let total = |(column, counts): (&Coded, &Vec<Counts>)| {
-            column.each(counts, Counts::NONE).fold(Counts::NONE, Counts::plus)
+        let total = |(column, counts): (&EncodedColumn, &Vec<Counts>)| {
+            column.lookup_rows(counts, Counts::NONE).fold(Counts::NONE, Counts::plus)
         };
         columns.map(total).collect()
     }
@@ -113,28 +113,28 @@ impl Meanings {
     /// Adds the rows one at a time, because each is ranked among its person's rows. Returns the number that have a
     /// person identifier.
     #[inline(never)]
-    fn add_to(
+    fn add_by_person(
         &mut self,
-        (batch, placed): (&Batch, &[Placed]),
+        (batch, matches): (&Batch, &[BatchMatches]),
         (sums, persons): (&mut Sums<'_>, &mut Persons),
         rng: &mut dyn CryptoRng,
     ) -> u64 {
-        let Some((whose, columns)) = batch.columns.split_last() else { return 0 };
-        let who = |code: &u32| match self.names.get_mut(*code as usize) {
-            Some((name, who)) => *who.get_or_insert_with(|| persons.find(*name)),
+        let Some((row_persons, columns)) = batch.columns.split_last() else { return 0 };
+        let person = |code: &u32| match self.person_keys.get_mut(*code as usize) {
+            Some((name, person)) => *person.get_or_insert_with(|| persons.find(*name)),
             None => persons.find(None),
         };
-        let whose: Vec<Who> = whose.codes.iter().map(who).collect();
-        persons.prefetch(&whose);
+        let row_persons: Vec<PersonRef> = row_persons.codes.iter().map(person).collect();
+        persons.prefetch(&row_persons);
         let mut row = vec![CellValue::Missing; columns.len()];
-        for (at, who) in whose.iter().enumerate() {
+        for (at, person) in row_persons.iter().enumerate() {
             for (cell, (column, values)) in row.iter_mut().zip(columns.iter().zip(&self.values)) {
                 let value = column.codes.get(at).and_then(|code| values.get(*code as usize));
                 *cell = value.copied().unwrap_or(CellValue::Missing);
             }
-            let tables = placed.iter().map(|table| table.row(at));
-            persons.add(*who, (row.as_slice(), tables), sums, rng);
+            let tables = matches.iter().map(|table| table.row(at));
+            persons.add(*person, (row.as_slice(), tables), sums, rng);
         }
-        whose.iter().filter(|who| who.is_somebody).count() as u64
+        row_persons.iter().filter(|person| person.is_identified).count() as u64
     }
 }

@@ -5,16 +5,16 @@ use std::collections::HashMap;
 use tributary_job::query::{Column, QuerySpec, TimePart};
 use tributary_value::matching::{ValueIndex, is_missing};
 
-use super::is_bounded;
-use crate::report::NOTABLE;
-use crate::source::batch::BATCH;
+use super::is_clamped;
+use crate::report::NOTABLE_FRACTION;
+use crate::source::batch::MAX_BATCH_ROWS;
 use crate::source::{Cell, Number, Row, Zone};
 
 /// Maximum distinct texts per column whose interpretation is cached.
-const KNOWN: usize = 10_000;
+const MAX_CACHED_TEXTS: usize = 10_000;
 
 /// Maximum length of a cached text in bytes. Free text would otherwise exhaust memory.
-const LONGEST: usize = 256;
+const MAX_CACHED_TEXT_BYTES: usize = 256;
 
 /// An interpreted cell.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -34,9 +34,9 @@ pub(super) enum CellValue {
 pub(super) struct Counts(u64);
 
 /// Interprets rows whose cells are in the order of the query's columns.
-pub(super) struct Cells {
+pub(super) struct CellDecoder {
     columns: Vec<Cast>,
-    seen: Vec<CellValue>,
+    values: Vec<CellValue>,
     /// Number of invalid numbers and dates so far.
     pub(super) bad_numbers: u64,
     zone: Zone,
@@ -57,39 +57,40 @@ struct Numbers {
     /// Count of numbers read so far.
     read: u64,
     /// Count of those that are out of bounds.
-    beyond: u64,
+    out_of_bounds: u64,
 }
 
 /// A column of dates or timestamps.
 struct Times {
     part: TimePart,
     numbers: Numbers,
-    known: HashMap<Box<[u8]>, Number>,
+    cache: HashMap<Box<[u8]>, Number>,
 }
 
 /// A column of texts.
 struct Texts {
     listed: ValueIndex,
-    known: HashMap<Box<[u8]>, CellValue>,
+    cache: HashMap<Box<[u8]>, CellValue>,
 }
 
-impl Cells {
+impl CellDecoder {
     /// Creates the decoder for a query. Timestamps with a UTC offset are converted to `zone`.
-    pub(super) fn of(spec: &QuerySpec, zone: Zone) -> Self {
-        let numbers = |min: &f64, max: &f64| Numbers { min: *min, max: *max, read: 0, beyond: 0 };
+    pub(super) fn new(spec: &QuerySpec, zone: Zone) -> Self {
+        let numbers =
+            |min: &f64, max: &f64| Numbers { min: *min, max: *max, read: 0, out_of_bounds: 0 };
         let cast = |column: &Column| match column {
             Column::Number { min, max } => Cast::Numbers(numbers(min, max)),
             Column::Time { part, min, max, .. } => {
                 let (part, numbers, known) = (*part, numbers(min, max), HashMap::new());
-                Cast::Times(Times { part, numbers, known })
+                Cast::Times(Times { part, numbers, cache: known })
             }
             Column::Text { values } => {
                 let listed = ValueIndex::new((0..).zip(values.iter().map(String::as_str)));
-                Cast::Texts(Texts { listed, known: HashMap::new() })
+                Cast::Texts(Texts { listed, cache: HashMap::new() })
             }
         };
         let columns = spec.columns.values().map(cast).collect();
-        Self { columns, seen: Vec::new(), bad_numbers: 0, zone, scratch: Vec::new() }
+        Self { columns, values: Vec::new(), bad_numbers: 0, zone, scratch: Vec::new() }
     }
 
     /// Number of columns.
@@ -99,13 +100,13 @@ impl Cells {
 
     /// Interprets a row's cells and updates the counters.
     pub(super) fn read(&mut self, row: &Row) -> &[CellValue] {
-        self.seen.clear();
+        self.values.clear();
         for at in 0..self.columns.len() {
-            let (seen, counts) = self.cell(at, row, at);
-            self.seen.push(seen);
-            self.count(at, counts);
+            let (value, counts) = self.cell(at, row, at);
+            self.values.push(value);
+            self.add_counts(at, counts);
         }
-        &self.seen
+        &self.values
     }
 
     /// Interprets cell `at` of `row` as a value of `column`. Also returns the counter increments for each row that
@@ -117,48 +118,51 @@ impl Cells {
             None => (CellValue::Missing, Counts::NONE),
             Some(Cast::Texts(texts)) => {
                 let cell = row.cell(at);
-                let seen = match (texts.find(cell.text(scratch), cell.is_bad()), row.meaning(at)) {
+                let value = match (
+                    texts.find(cell.text(scratch), cell.is_invalid()),
+                    row.number_override(at),
+                ) {
                     // For example `1,5` in a column with a decimal comma.
                     (CellValue::Other, Some(Number::Finite(number))) => {
                         texts.find(Cell::Real(number).text(scratch), false)
                     }
-                    (seen, _) => seen,
+                    (value, _) => value,
                 };
-                (seen, Counts::NONE)
+                (value, Counts::NONE)
             }
-            Some(Cast::Numbers(column)) => column.take(row.number(at)),
+            Some(Cast::Numbers(column)) => column.classify(row.number(at)),
             Some(Cast::Times(column)) => {
                 let cell = row.cell(at);
-                let number = match cell.is_bad() {
-                    true => Number::Bad,
+                let number = match cell.is_invalid() {
+                    true => Number::Invalid,
                     false => column.find(cell.text(scratch), zone),
                 };
-                column.numbers.take(number)
+                column.numbers.classify(number)
             }
         }
     }
 
     /// Adds `counts` to a column's counters.
     #[inline]
-    pub(super) fn count(&mut self, column: usize, counts: Counts) {
-        self.bad_numbers += counts.of(Counts::BAD);
+    pub(super) fn add_counts(&mut self, column: usize, counts: Counts) {
+        self.bad_numbers += counts.extract(Counts::BAD);
         if let Some(Cast::Numbers(numbers) | Cast::Times(Times { numbers, .. })) =
             self.columns.get_mut(column)
         {
-            numbers.read += counts.of(Counts::NUMBER);
-            numbers.beyond += counts.of(Counts::BEYOND);
+            numbers.read += counts.extract(Counts::NUMBER);
+            numbers.out_of_bounds += counts.extract(Counts::OUT_OF_BOUNDS);
         }
     }
 
     /// Returns the columns in which a notable fraction of values was clamped, with that fraction in percent.
-    pub(super) fn beyond(&self, spec: &QuerySpec) -> Vec<(String, u64)> {
+    pub(super) fn clamped_columns(&self, spec: &QuerySpec) -> Vec<(String, u64)> {
         let share = |(name, column): (&String, &Cast)| match column {
-            Cast::Numbers(Numbers { read, beyond, .. })
-            | Cast::Times(Times { numbers: Numbers { read, beyond, .. }, .. })
-                if is_bounded(spec, name) =>
+            Cast::Numbers(Numbers { read, out_of_bounds: beyond, .. })
+            | Cast::Times(Times { numbers: Numbers { read, out_of_bounds: beyond, .. }, .. })
+                if is_clamped(spec, name) =>
             {
                 let share = *beyond as f64 / (*read).max(1) as f64;
-                (share >= NOTABLE).then(|| (name.clone(), (100.0 * share).round() as u64))
+                (share >= NOTABLE_FRACTION).then(|| (name.clone(), (100.0 * share).round() as u64))
             }
             _ => None,
         };
@@ -170,61 +174,62 @@ impl Counts {
     pub(super) const NONE: Self = Self(0);
     const NUMBER: Self = Self(1);
     /// A number beyond the bounds.
-    const BEYOND: Self = Self(1 << 16);
+    const OUT_OF_BOUNDS: Self = Self(1 << 16);
     /// An invalid number or date.
     const BAD: Self = Self(1 << 32);
     /// A text that is not UTF-8.
-    pub(super) const FOREIGN: Self = Self(1 << 48);
+    pub(super) const NOT_UTF8: Self = Self(1 << 48);
 
     /// Adds two sets of counters.
     #[inline]
     pub(super) fn plus(self, other: Self) -> Self {
-        const { assert!(BATCH < 1 << 16) };
+        const { assert!(MAX_BATCH_ROWS < 1 << 16) };
         Self(self.0.wrapping_add(other.0))
     }
 
     /// Whether some cell is not UTF-8.
     #[inline]
-    pub(super) fn has_foreign(self) -> bool {
-        self.of(Self::FOREIGN) > 0
+    pub(super) fn has_non_utf8(self) -> bool {
+        self.extract(Self::NOT_UTF8) > 0
     }
 
     /// Extracts the counter of one kind.
     #[inline]
-    fn of(self, kind: Self) -> u64 {
+    fn extract(self, kind: Self) -> u64 {
         (self.0 / kind.0) & 0xffff
     }
 }
 
 impl Numbers {
     #[inline]
-    fn take(&self, number: Number) -> (CellValue, Counts) {
+    fn classify(&self, number: Number) -> (CellValue, Counts) {
         match number {
             Number::Finite(number) => {
                 let is_beyond = !(self.min..=self.max).contains(&number);
-                let beyond = Counts(Counts::BEYOND.0 * u64::from(is_beyond));
+                let beyond = Counts(Counts::OUT_OF_BOUNDS.0 * u64::from(is_beyond));
                 (CellValue::Number(number), Counts::NUMBER.plus(beyond))
             }
             Number::Missing => (CellValue::Missing, Counts::NONE),
-            Number::Bad => (CellValue::Missing, Counts::BAD),
+            Number::Invalid => (CellValue::Missing, Counts::BAD),
         }
     }
 }
 
 impl Times {
     fn find(&mut self, text: &[u8], zone: &Zone) -> Number {
-        if let Some(number) = self.known.get(text) {
+        if let Some(number) = self.cache.get(text) {
             return *number;
         }
-        let is_time = matches!(self.part, TimePart::Field(_)) && !self.part.is_of_days();
-        let moment = if is_time { zone.moment_or_time(text) } else { zone.moment(text) };
+        let is_time = matches!(self.part, TimePart::Field(_)) && !self.part.is_date_part();
+        let moment =
+            if is_time { zone.parse_moment_or_time(text) } else { zone.parse_moment(text) };
         let number = match moment {
-            Some(moment) => Number::Finite(self.part.of(moment) as f64),
+            Some(moment) => Number::Finite(self.part.extract(moment) as f64),
             None if text.is_empty() || is_missing(text) => Number::Missing,
-            None => Number::Bad,
+            None => Number::Invalid,
         };
-        if text.len() <= LONGEST && self.known.len() < KNOWN {
-            self.known.insert(text.into(), number);
+        if text.len() <= MAX_CACHED_TEXT_BYTES && self.cache.len() < MAX_CACHED_TEXTS {
+            self.cache.insert(text.into(), number);
         }
         number
     }
@@ -237,19 +242,19 @@ impl Texts {
         }
         // An invalid computed value is formatted like a literal text such as `NaN`, but is interpreted differently. If
         // they shared a cache entry, one row could change how others are read.
-        let remembers = !is_bad && text.len() <= LONGEST;
-        if let Some(seen) = self.known.get(text).filter(|_| remembers) {
-            return *seen;
+        let is_cacheable = !is_bad && text.len() <= MAX_CACHED_TEXT_BYTES;
+        if let Some(value) = self.cache.get(text).filter(|_| is_cacheable) {
+            return *value;
         }
         // A listed text is a value even if it looks like a missing-value marker.
-        let seen = match self.listed.find(text) {
+        let value = match self.listed.find(text) {
             Some(number) => CellValue::Listed(number as usize),
             None if is_missing(text) && !is_bad => CellValue::Missing,
             None => CellValue::Other,
         };
-        if remembers && self.known.len() < KNOWN {
-            self.known.insert(text.into(), seen);
+        if is_cacheable && self.cache.len() < MAX_CACHED_TEXTS {
+            self.cache.insert(text.into(), value);
         }
-        seen
+        value
     }
 }

@@ -22,51 +22,53 @@ pub(super) enum Condition {
 pub(super) const UNLISTED: usize = usize::MAX;
 
 /// Returns a column's index among the query's columns.
-pub(super) fn place(column: &str, spec: &QuerySpec) -> usize {
+pub(super) fn column_index(column: &str, spec: &QuerySpec) -> usize {
     spec.columns.keys().position(|name| name == column).unwrap_or(UNLISTED)
 }
 
-pub(super) fn seen(row: &[CellValue], column: usize) -> CellValue {
+pub(super) fn value_at(row: &[CellValue], column: usize) -> CellValue {
     row.get(column).copied().unwrap_or(CellValue::Missing)
 }
 
 impl Condition {
-    pub(super) fn of(filter: Option<&Filter>, spec: &QuerySpec) -> Self {
-        let all = |parts: &[Filter]| parts.iter().map(|part| Self::of(Some(part), spec)).collect();
+    pub(super) fn from_filter(filter: Option<&Filter>, spec: &QuerySpec) -> Self {
+        let all = |parts: &[Filter]| {
+            parts.iter().map(|part| Self::from_filter(Some(part), spec)).collect()
+        };
         match filter {
             None => Self::All(Vec::new()),
             Some(Filter::All(parts)) => Self::All(all(parts)),
             Some(Filter::Any(parts)) => Self::Any(all(parts)),
-            Some(Filter::Not(part)) => Self::Not(Box::new(Self::of(Some(part), spec))),
+            Some(Filter::Not(part)) => Self::Not(Box::new(Self::from_filter(Some(part), spec))),
             Some(Filter::Compare { column, is, to }) => {
-                Self::Compare(place(column, spec), *is, *to)
+                Self::Compare(column_index(column, spec), *is, *to)
             }
             Some(Filter::In { column, values }) => {
                 let listed = spec.columns.get(column).map(Column::values).unwrap_or_default();
                 let values: HashSet<&String> = values.iter().collect();
-                let asked = listed.iter().map(|value| values.contains(value)).collect();
-                Self::In(place(column, spec), asked)
+                let accepted = listed.iter().map(|value| values.contains(value)).collect();
+                Self::In(column_index(column, spec), accepted)
             }
-            Some(Filter::Missing { column }) => Self::Missing(place(column, spec)),
+            Some(Filter::Missing { column }) => Self::Missing(column_index(column, spec)),
         }
     }
 
     /// Evaluates the condition without short-circuiting.
-    pub(super) fn holds(&self, row: &[CellValue]) -> Truth {
+    pub(super) fn evaluate(&self, row: &[CellValue]) -> Truth {
         match self {
-            Self::All(parts) => Truth::all(parts.iter().map(|part| part.holds(row))),
-            Self::Any(parts) => Truth::any(parts.iter().map(|part| part.holds(row))),
-            Self::Not(part) => !part.holds(row),
-            Self::Compare(column, is, to) => match seen(row, *column) {
-                CellValue::Number(number) => Truth::of(is.holds(number, *to)),
+            Self::All(parts) => Truth::all(parts.iter().map(|part| part.evaluate(row))),
+            Self::Any(parts) => Truth::any(parts.iter().map(|part| part.evaluate(row))),
+            Self::Not(part) => !part.evaluate(row),
+            Self::Compare(column, is, to) => match value_at(row, *column) {
+                CellValue::Number(number) => Truth::from_bool(is.holds(number, *to)),
                 _ => Truth::Unknown,
             },
-            Self::In(column, asked) => match seen(row, *column) {
+            Self::In(column, accepted) => match value_at(row, *column) {
                 CellValue::Missing => Truth::Unknown,
-                CellValue::Listed(value) => Truth::of(asked.get(value) == Some(&true)),
+                CellValue::Listed(value) => Truth::from_bool(accepted.get(value) == Some(&true)),
                 CellValue::Number(_) | CellValue::Other => Truth::No,
             },
-            Self::Missing(column) => Truth::of(seen(row, *column) == CellValue::Missing),
+            Self::Missing(column) => Truth::from_bool(value_at(row, *column) == CellValue::Missing),
         }
     }
 }

@@ -13,10 +13,10 @@ mod analysis_tests;
 mod batches;
 mod cells;
 mod condition;
-mod draw;
 mod persons;
 mod profile;
 pub mod pushdown;
+mod sampling;
 mod sums;
 pub mod survey;
 
@@ -24,11 +24,11 @@ use rand_core::{CryptoRng, RngCore};
 use tributary_job::query::{Grid, Key, Moments, QuerySpec, Tally};
 
 pub use self::analysis_table::read_analysis_table;
-use self::cells::Cells;
+use self::cells::CellDecoder;
 use self::persons::Persons;
 use self::sums::Sums;
 use crate::error::DataError;
-use crate::persons::Name;
+use crate::persons::PersonKey;
 use crate::source::{Row, Table};
 use tributary_value::matching::fold;
 
@@ -40,11 +40,11 @@ pub struct QuerySums {
     /// Number of rows in the table.
     pub rows: u64,
     /// Number of rows that are unreadable or lack a required person identifier.
-    pub unread: u64,
+    pub skipped_rows: u64,
     /// Number of invalid numbers and dates, which are treated as missing.
     pub bad_numbers: u64,
     /// Columns in which a notable fraction of values was clamped to the bounds, with that fraction in percent.
-    pub beyond: Vec<(String, u64)>,
+    pub clamped_columns: Vec<(String, u64)>,
 }
 
 /// Rejects a query that reads a hidden column, with the same error as if the column did not exist. Names are folded in
@@ -62,7 +62,7 @@ pub fn check_hidden(spec: &QuerySpec, hidden: &[String]) -> Result<(), DataError
 
 /// Returns whether the query clamps this column to its bounds anywhere. Sums and bands clamp, while conditions see the
 /// original value.
-pub(crate) fn is_bounded(spec: &QuerySpec, column: &str) -> bool {
+pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
     let in_sums = |moments: &Moments| {
         let mut powers =
             moments.products.iter().flat_map(|powers| moments.columns.iter().zip(powers));
@@ -85,7 +85,7 @@ pub(crate) fn is_bounded(spec: &QuerySpec, column: &str) -> bool {
 ///
 /// # Errors
 /// As [`Table::select`] for the query's columns, or if reading the file fails. Neither depends on a cell.
-pub fn count<R: RngCore + CryptoRng + ?Sized>(
+pub fn compute_sums<R: RngCore + CryptoRng + ?Sized>(
     table: &mut dyn Table,
     spec: &QuerySpec,
     grid: Grid,
@@ -110,43 +110,45 @@ fn scan(
     grid: Grid,
     rng: &mut dyn CryptoRng,
 ) -> Result<QuerySums, DataError> {
-    let whose = select_columns(table, spec)?;
-    let mut cells = Cells::of(spec, table.zone());
-    let mut sums = Sums::of(spec, grid)
+    let person_column = select_columns(table, spec)?;
+    let mut cells = CellDecoder::new(spec, table.zone());
+    let mut sums = Sums::new(spec, grid)
         .ok_or_else(|| DataError::Malformed("the query has nothing to sum".to_owned()))?;
     let persons = spec.person.as_ref();
     let mut persons = persons.map(|person| Persons::new(person, spec, &sums, rng));
-    let (mut rows, mut unread) =
-        batches::count(table, &mut cells, (&mut sums, persons.as_mut()), rng)?;
+    let (mut rows, mut skipped_rows) =
+        batches::scan_batches(table, &mut cells, (&mut sums, persons.as_mut()), rng)?;
     let (mut row, mut scratch, mut matchings) = (Row::default(), Vec::new(), Vec::new());
     while table.next(&mut row)? {
         rows += 1;
-        if row.defect().is_some() || !row.is_text() {
-            unread += 1;
+        if row.defect().is_some() || !row.is_utf8() {
+            skipped_rows += 1;
             continue;
         }
-        let seen = cells.read(&row);
+        let values = cells.read(&row);
         let Some(persons) = &mut persons else {
-            sums.add(seen, rng);
+            sums.add(values, rng);
             continue;
         };
-        let is_somebody = row.identifies(whose);
-        unread += u64::from(!is_somebody);
-        let who = persons.find(is_somebody.then(|| Name::of(row.cell(whose).text(&mut scratch))));
+        let is_identified = row.is_valid_identifier(person_column);
+        skipped_rows += u64::from(!is_identified);
+        let who = persons.find(
+            is_identified.then(|| PersonKey::new(row.cell(person_column).text(&mut scratch))),
+        );
         matchings.clear();
-        sums.show(seen, |matching| matchings.push(matching));
-        persons.add(who, (seen, matchings.iter().copied()), &mut sums, rng);
+        sums.for_each_match(values, |matching| matchings.push(matching));
+        persons.add(who, (values, matchings.iter().copied()), &mut sums, rng);
     }
     if let Some(persons) = persons {
         persons.finish(&mut sums, rng);
     }
-    let (bad_numbers, beyond) = (cells.bad_numbers, cells.beyond(spec));
-    Ok(QuerySums { sums: sums.finish(), rows, unread, bad_numbers, beyond })
+    let (bad_numbers, clamped_columns) = (cells.bad_numbers, cells.clamped_columns(spec));
+    Ok(QuerySums { sums: sums.finish(), rows, skipped_rows, bad_numbers, clamped_columns })
 }
 
 #[cfg(test)]
 mod batch_tests;
 #[cfg(test)]
-mod draw_tests;
+mod sampling_tests;
 #[cfg(test)]
 mod tests;

@@ -6,31 +6,31 @@
 use std::collections::{HashMap, HashSet};
 
 use rand_core::CryptoRng;
-use tributary_job::query::{MOST_SUMS, Person, QuerySpec};
+use tributary_job::query::{MAX_SUMS, Person, QuerySpec};
 
 use super::cells::CellValue;
-use super::draw::{Draw, Who, mixed};
-use super::sums::{Matching, Sums};
-use crate::persons::Name;
+use super::sampling::{PersonRef, RowSampler, splitmix};
+use super::sums::{RowMatch, Sums};
+use crate::persons::PersonKey;
 
-/// Bits in a result cell's index. There are at most [`MOST_SUMS`] cells.
-pub(super) const CELL: u32 = usize::BITS - MOST_SUMS.leading_zeros();
+/// Bits in a result cell's index. There are at most [`MAX_SUMS`] cells.
+pub(super) const CELL_BITS: u32 = usize::BITS - MAX_SUMS.leading_zeros();
 
 /// The persons of a table.
 pub(super) struct Persons {
     /// Person indices, assigned in order of first appearance.
-    numbers: HashMap<Name, u32>,
+    indices: HashMap<PersonKey, u32>,
     /// The random key from which sampling ranks are derived.
     key: u64,
-    counted: Counted,
+    limit: RowLimit,
 }
 
 /// The limit on a person's rows.
-enum Counted {
+enum RowLimit {
     /// All rows count. For tables that count distinct persons, `cells` records each (person, table, cell) seen.
     All { tables: usize, cells: HashSet<u64> },
     /// Only a bounded sample counts.
-    Some(Draw),
+    Sampled(RowSampler),
 }
 
 impl Persons {
@@ -41,27 +41,30 @@ impl Persons {
         sums: &Sums<'_>,
         rng: &mut dyn CryptoRng,
     ) -> Self {
-        let (key, counted) = match person.records {
-            u32::MAX => (0, Counted::All { tables: spec.tables.len(), cells: HashSet::new() }),
-            most => (rng.next_u64(), Counted::Some(Draw::new(most, sums.summed()))),
+        let (key, limit) = match person.records {
+            u32::MAX => (0, RowLimit::All { tables: spec.tables.len(), cells: HashSet::new() }),
+            max_rows => (
+                rng.next_u64(),
+                RowLimit::Sampled(RowSampler::new(max_rows, sums.summed_columns())),
+            ),
         };
-        Self { numbers: HashMap::new(), key, counted }
+        Self { indices: HashMap::new(), key, limit }
     }
 
     /// Looks up or registers a person. Rows without an identifier get a placeholder, which contributes nothing but
     /// takes the same time.
     #[inline]
-    pub(super) fn find(&mut self, name: Option<Name>) -> Who {
-        let (is_somebody, name) = (name.is_some(), name.unwrap_or_else(|| Name::of(b"")));
-        let next = self.numbers.len() as u32;
-        let number = *self.numbers.entry(name).or_insert(next);
-        Who { number, is_somebody, seed: name.numbers().fold(self.key, mixed) }
+    pub(super) fn find(&mut self, name: Option<PersonKey>) -> PersonRef {
+        let (is_identified, name) = (name.is_some(), name.unwrap_or_else(|| PersonKey::new(b"")));
+        let next = self.indices.len() as u32;
+        let number = *self.indices.entry(name).or_insert(next);
+        PersonRef { number, is_identified, seed: name.words().fold(self.key, splitmix) }
     }
 
     /// Prefetches the state of the persons whose rows come next.
-    pub(super) fn prefetch(&self, persons: &[Who]) {
-        if let Counted::Some(draw) = &self.counted {
-            draw.prefetch(persons);
+    pub(super) fn prefetch(&self, persons: &[PersonRef]) {
+        if let RowLimit::Sampled(sampler) = &self.limit {
+            sampler.prefetch(persons);
         }
     }
 
@@ -69,34 +72,41 @@ impl Persons {
     #[inline]
     pub(super) fn add(
         &mut self,
-        who: Who,
-        (row, tables): (&[CellValue], impl Iterator<Item = Matching>),
+        person: PersonRef,
+        (row, tables): (&[CellValue], impl Iterator<Item = RowMatch>),
         sums: &mut Sums<'_>,
         rng: &mut dyn CryptoRng,
     ) {
-        let of =
-            |matching: Matching| Matching { holds: matching.holds & who.is_somebody, ..matching };
-        let matchings = tables.map(of);
-        match &mut self.counted {
-            Counted::All { tables, cells } => {
-                for Matching { table, cell, once, holds } in matchings {
+        let require_identifier = |matching: RowMatch| RowMatch {
+            holds: matching.holds & person.is_identified,
+            ..matching
+        };
+        let matchings = tables.map(require_identifier);
+        match &mut self.limit {
+            RowLimit::All { tables, cells } => {
+                for RowMatch { table, cell, once, holds } in matchings {
                     // Packed into one word to save memory with millions of persons.
-                    let place =
-                        (((who.number as usize * *tables + table) as u64) << CELL) | cell as u64;
-                    sums.put((table, cell), row, holds && (!once || cells.insert(place)), rng);
+                    let place = (((person.number as usize * *tables + table) as u64) << CELL_BITS)
+                        | cell as u64;
+                    sums.add_to_cell(
+                        (table, cell),
+                        row,
+                        holds && (!once || cells.insert(place)),
+                        rng,
+                    );
                 }
             }
-            Counted::Some(draw) => {
-                let whose = draw.person(who);
-                matchings.for_each(|matching| draw.take(&whose, matching, row));
+            RowLimit::Sampled(sampler) => {
+                let person_row = sampler.register_row(person);
+                matchings.for_each(|matching| sampler.offer(&person_row, matching, row));
             }
         }
     }
 
     /// Adds the sampled rows to the sums after the last row.
     pub(super) fn finish(self, sums: &mut Sums<'_>, rng: &mut dyn CryptoRng) {
-        if let Counted::Some(draw) = self.counted {
-            draw.add_to(sums, rng);
+        if let RowLimit::Sampled(sampler) = self.limit {
+            sampler.add_to(sums, rng);
         }
     }
 }

@@ -4,8 +4,8 @@
 //! a query to real agencies takes them from public knowledge. This module reads texts as the table provides them, and
 //! applies no mapping.
 
-use super::profile::Seeing;
-pub use super::profile::{Kind, Most, Profile, Span};
+use super::profile::ProfileContext;
+pub use super::profile::{DistinctLimits, Kind, Profile, Span};
 use crate::error::DataError;
 use crate::source::{Row, Table};
 
@@ -22,17 +22,21 @@ pub struct Survey {
 ///
 /// # Errors
 /// As [`Table::select`], or if reading the file fails.
-pub fn survey(table: &mut dyn Table, columns: &[String], most: Most) -> Result<Survey, DataError> {
+pub fn survey(
+    table: &mut dyn Table,
+    columns: &[String],
+    limits: DistinctLimits,
+) -> Result<Survey, DataError> {
     table.select(columns)?;
-    let (mut profiles, mut row) = (vec![Profile::new(most); columns.len()], Row::default());
-    let (mut rows, mut seeing) = (0, Seeing::of(table));
+    let (mut profiles, mut row) = (vec![Profile::new(limits); columns.len()], Row::default());
+    let (mut rows, mut context) = (0, ProfileContext::from_table(table));
     while table.next(&mut row)? {
         rows += 1;
-        if row.defect().is_some() || !row.is_text() {
+        if row.defect().is_some() || !row.is_utf8() {
             continue;
         }
         for (at, profile) in profiles.iter_mut().enumerate() {
-            profile.see(&row, at, &mut seeing);
+            profile.observe(&row, at, &mut context);
         }
     }
     Ok(Survey { rows, columns: profiles })
@@ -43,14 +47,15 @@ mod tests {
     use tributary_value::calendar::Moment;
 
     use super::*;
-    use crate::source::{CsvForm, CsvTable, JsonLines};
+    use crate::source::{CsvDialect, CsvTable, JsonLines};
 
-    const MOST: Most = Most { numbers: 3, texts: 3 };
+    const LIMITS: DistinctLimits = DistinctLimits { numbers: 3, texts: 3 };
 
     fn profiles(text: &str, columns: &[&str]) -> Vec<Profile> {
         let columns: Vec<String> = columns.iter().map(|column| (*column).to_owned()).collect();
-        let mut table = CsvTable::written(text.as_bytes(), CsvForm::default(), None).unwrap();
-        survey(&mut table, &columns, MOST).unwrap().columns
+        let mut table =
+            CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
+        survey(&mut table, &columns, LIMITS).unwrap().columns
     }
 
     #[test]
@@ -70,7 +75,7 @@ mod tests {
             numbers: Some((1.0, 2.0)),
             days: None,
         };
-        assert_eq!(found, [numbers, Kind::Truth, texts(&["a", "b"]), mixed, Kind::Nothing, long]);
+        assert_eq!(found, [numbers, Kind::Boolean, texts(&["a", "b"]), mixed, Kind::Empty, long]);
     }
 
     #[test]
@@ -78,7 +83,7 @@ mod tests {
         let (first, second) = ("x,y\n1,5\n2,6\n", "x,y\nb,7\n2,8\n");
         let mut all = profiles(first, &["x", "y"]);
         for (profile, other) in all.iter_mut().zip(profiles(second, &["x", "y"])) {
-            profile.join(other);
+            profile.merge(other);
         }
         let values = ["1", "2", "b"].map(str::to_owned).to_vec();
         let numbers = Some((1.0, 2.0));
@@ -91,7 +96,7 @@ mod tests {
         let mut all = tables.iter().map(|text| profiles(text, &["x"]).remove(0));
         let first = all.next().unwrap();
         let profile = all.fold(first, |mut all, other| {
-            all.join(other);
+            all.merge(other);
             all
         });
         profile.kind()
@@ -108,7 +113,7 @@ mod tests {
         // 01001 is a code rather than a number, and is distinct from 1001.
         assert_eq!(values(joined(&["x\n01001\n1001\n", "x\n1001\n"])), ["01001", "1001"]);
         assert_eq!(values(joined(&["x\nNA\nEU\n", "x\nEU\nAS\n"])), ["AS", "EU", "NA"]);
-        assert_eq!(joined(&["x\nyes\nno\n", "x\nTRUE\nFALSE\n"]), Kind::Truth);
+        assert_eq!(joined(&["x\nyes\nno\n", "x\nTRUE\nFALSE\n"]), Kind::Boolean);
     }
 
     #[test]
@@ -117,8 +122,8 @@ mod tests {
         let tables = ["x\n2013-02-10\n", "x\n2013-02-12T00:00:00\nNA\n", "x\n11.2.2013\n"];
         let values = ["2013-02-10", "2013-02-11", "2013-02-12"].map(day).to_vec();
         let span = Span { first: values[0], last: values[2], times: false, values: Some(values) };
-        assert_eq!(joined(&tables), Kind::Days(span));
-        let Kind::Days(span) = joined(&["x\n2013-02-10\n", "x\n2013-02-10 08:30\n"]) else {
+        assert_eq!(joined(&tables), Kind::Dates(span));
+        let Kind::Dates(span) = joined(&["x\n2013-02-10\n", "x\n2013-02-10 08:30\n"]) else {
             panic!()
         };
         assert!(span.times && span.last == day("2013-02-10 08:30"));
@@ -140,7 +145,7 @@ mod tests {
     #[test]
     fn what_one_table_writes_otherwise_takes_no_days_from_another() {
         let digits = joined(&["x\n20130210\n20130211\n20130212\n", "x\n2013-02-10\n"]);
-        assert!(matches!(&digits, Kind::Days(span) if span.values.as_ref().unwrap().len() == 3));
+        assert!(matches!(&digits, Kind::Dates(span) if span.values.as_ref().unwrap().len() == 3));
         let serial = joined(&["x\n41315\n41316\n41317\n", "x\n2013-02-10\n"]);
         assert!(matches!(serial, Kind::Texts { days: Some(_), .. }), "{serial:?}");
         assert!(matches!(joined(&["x\n20130210\n5\n"]), Kind::Numbers { .. }));
@@ -157,7 +162,7 @@ mod tests {
             (["1.10", "1.1"], false),
         ] {
             let text = cells.map(|cell| format!("{{\"x\": {cell}}}\n")).concat();
-            let found = survey(&mut JsonLines::new(text.as_bytes()), &["x".to_owned()], MOST);
+            let found = survey(&mut JsonLines::new(text.as_bytes()), &["x".to_owned()], LIMITS);
             let kind = found.unwrap().columns[0].kind();
             assert_eq!(
                 matches!(kind, Kind::Texts { numbers: Some(_), .. }),
@@ -170,9 +175,9 @@ mod tests {
     #[test]
     fn numbers_of_other_formats_are_numbers() {
         let mut table = JsonLines::new(&b"{\"x\": 3, \"b\": true}\n{\"x\": 0.5}\n"[..]);
-        let found = survey(&mut table, &["x".to_owned(), "b".to_owned()], MOST).unwrap();
+        let found = survey(&mut table, &["x".to_owned(), "b".to_owned()], LIMITS).unwrap();
         let numbers = Kind::Numbers { min: 0.5, max: 3.0, values: Some(vec![0.5, 3.0]) };
         assert_eq!((found.rows, found.columns[0].kind()), (2, numbers));
-        assert_eq!(found.columns[1].kind(), Kind::Truth);
+        assert_eq!(found.columns[1].kind(), Kind::Boolean);
     }
 }

@@ -12,7 +12,7 @@ use tributary_job::query::{
 
 use super::cells::CellValue;
 use super::*;
-use crate::source::{CsvForm, CsvTable, Zone};
+use crate::source::{CsvDialect, CsvTable, Zone};
 
 fn text(values: &[&str]) -> Column {
     Column::Text { values: values.iter().map(|value| (*value).to_owned()).collect() }
@@ -51,21 +51,22 @@ pub(super) fn question(tables: Vec<Tally>) -> QuerySpec {
 
 /// The sums over rows `who,port,x,y`, in quarters: all values of these tests are on that grid.
 fn sums(spec: &QuerySpec, rows: &[&str]) -> Vec<i64> {
-    drawn(spec, rows, 1)
+    sums_with_key(spec, rows, 1)
 }
 
 /// Computes the sums with the given sampling key.
-pub(super) fn drawn(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i64> {
+pub(super) fn sums_with_key(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i64> {
     // A query without a per-person bound fails validation.
     let is_bounded = spec.person.as_ref().is_none_or(|person| person.records < u32::MAX);
     assert_eq!(spec.validate().is_ok(), is_bounded);
     // The extra column prevents rows of only separators, which would be skipped.
     let lines = rows.iter().map(|row| format!("{row},.\n"));
     let text = format!("who,port,x,y,end\n{}", lines.collect::<String>());
-    let mut table = CsvTable::written(text.as_bytes(), CsvForm::default(), None).unwrap();
+    let mut table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
     // 2^62 over 2^60 values.
     let grid = Grid::finest(1 << 60);
-    let counted = count(&mut table, spec, grid, &mut ChaCha20Rng::seed_from_u64(key)).unwrap();
+    let counted =
+        compute_sums(&mut table, spec, grid, &mut ChaCha20Rng::seed_from_u64(key)).unwrap();
     assert_eq!((grid.steps(), counted.rows), (4, rows.len() as u64));
     counted.sums
 }
@@ -95,7 +96,7 @@ fn what_a_cell_is_does_not_depend_on_the_rows_before_it() {
     text.set_text(0, b"NaN");
     let (bad, text) = ((&bad, CellValue::Other), (&text, CellValue::Missing));
     for order in [[bad, text], [text, bad]] {
-        let mut cells = Cells::of(&spec, Zone::default());
+        let mut cells = CellDecoder::new(&spec, Zone::default());
         for (row, expected) in order {
             assert_eq!(cells.read(row)[0], expected, "{order:?}");
         }
@@ -216,7 +217,7 @@ fn the_norm_holds_for_a_person_with_any_rows() {
     let mut spec = everything();
     spec.tables.push(Tally { persons: true, ..rows() });
     spec.person = Some(Person { column: "who".into(), records: 2 });
-    let spec = spec.weighed(Version::NEWEST);
+    let spec = spec.with_person_weights(Version::NEWEST);
     let kinds = ["a,8,1", "a,0,-1", "b,8,1", "c,,", ",6,0.5"];
     let rows: Vec<String> = ["p", "q"]
         .iter()
@@ -243,12 +244,21 @@ fn the_norm_holds_for_a_person_with_any_rows() {
 fn rows_that_cannot_be_read_count_nowhere_and_columns_have_to_be_there() {
     let spec = question(vec![rows()]);
     let read = |text: &[u8]| {
-        let mut table = CsvTable::written(text, CsvForm::default(), None).unwrap();
-        count(&mut table, &spec, Grid::finest(1 << 60), &mut ChaCha20Rng::from_seed([1; 32]))
+        let mut table = CsvTable::with_dialect(text, CsvDialect::default(), None).unwrap();
+        compute_sums(&mut table, &spec, Grid::finest(1 << 60), &mut ChaCha20Rng::from_seed([1; 32]))
     };
     let found = read(b"port,x,y\na,1,1\na,1\n\xff,1,1\nb,many,1\n").unwrap();
     let beyond = Vec::new();
-    assert_eq!(found, QuerySums { sums: vec![8], rows: 4, unread: 2, bad_numbers: 1, beyond });
+    assert_eq!(
+        found,
+        QuerySums {
+            sums: vec![8],
+            rows: 4,
+            skipped_rows: 2,
+            bad_numbers: 1,
+            clamped_columns: beyond
+        }
+    );
     assert!(matches!(read(b"port,x\na,1\n"), Err(DataError::MissingColumn { .. })));
 }
 
@@ -256,9 +266,10 @@ fn rows_that_cannot_be_read_count_nowhere_and_columns_have_to_be_there() {
 fn columns_that_are_mostly_beyond_their_bounds_are_named_where_that_changes_the_answer() {
     let beyond = |spec: &QuerySpec| {
         let text = "port,x,y\na,99,0\na,-1,0\na,4,0\na,,0\na,many,9\n";
-        let mut table = CsvTable::written(text.as_bytes(), CsvForm::default(), None).unwrap();
+        let mut table =
+            CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
         let rng = &mut ChaCha20Rng::from_seed([1; 32]);
-        count(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().beyond
+        compute_sums(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().clamped_columns
     };
     let x = vec![("x".to_owned(), 67)];
     let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };

@@ -11,7 +11,7 @@ use super::Records;
 use crate::DataError;
 use crate::source::column_format::ColumnFormat;
 use crate::source::survey::{Findings, Setting, survey};
-use crate::source::{self, ColumnType, ColumnTypes, Reading, Row, Table, column_key};
+use crate::source::{self, ColumnType, ColumnTypes, ReadOptions, Row, Table, column_key};
 
 /// Total number of cells that a quick comparison reads.
 const QUICK_CELLS: u64 = 200_000;
@@ -38,16 +38,17 @@ pub struct FormatChanges {
 }
 
 /// Columns that a job reads as numbers.
-pub(super) fn numbers_of_job(spec: &DataSpec) -> Vec<String> {
+pub(super) fn numeric_job_columns(spec: &DataSpec) -> Vec<String> {
     let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
     let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
     let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
-    let others = groups.map(|group| group.column.clone()).chain(spec.label.numbers().cloned());
+    let others =
+        groups.map(|group| group.column.clone()).chain(spec.label.numeric_columns().cloned());
     features.map(std::borrow::Cow::into_owned).chain(others).collect()
 }
 
 /// Returns the columns that a query reads as numbers or dates.
-pub(super) fn numbers_of_question(spec: &QuerySpec) -> Vec<String> {
+pub(super) fn numeric_query_columns(spec: &QuerySpec) -> Vec<String> {
     let numbers = spec.columns.iter().filter(|(_, column)| !matches!(column, Column::Text { .. }));
     numbers.map(|(name, column)| column.source(name).to_owned()).collect()
 }
@@ -56,10 +57,10 @@ impl Records {
     /// Compares the table with its stored format. A table that cannot be opened has no differences here: every other use
     /// reports that.
     pub fn format_changes(&self, extent: Extent) -> FormatChanges {
-        if !self.has_written_formats() {
+        if !self.has_inferred_formats() {
             return FormatChanges::default();
         }
-        let reading = Reading { types: ColumnTypes::default(), ..self.reading() };
+        let reading = ReadOptions { types: ColumnTypes::default(), ..self.read_options() };
         let Ok(table) = source::open(&self.path, reading.clone()) else {
             return FormatChanges::default();
         };
@@ -90,12 +91,12 @@ impl Records {
     }
 
     /// Reports files of a Parquet folder that are skipped, and stored columns that most rows no longer have.
-    fn changed_folder(&self, reading: Reading) -> Option<String> {
+    fn changed_folder(&self, reading: ReadOptions) -> Option<String> {
         if !self.path.is_dir() {
             return None;
         }
         let stored = reading.folder_columns.clone().unwrap_or_default();
-        let strict = Reading { is_registered: false, folder_columns: None, ..reading };
+        let strict = ReadOptions { is_registered: false, folder_columns: None, ..reading };
         let problem = source::open(&self.path, strict).and_then(|mut table| table.select(&stored));
         // A declared list may name columns that most files lack.
         let is_declared = |error: &DataError| {
@@ -115,25 +116,26 @@ impl Records {
     pub(super) fn changed_columns(
         &self,
         found: &Findings,
-        is_meant: impl Fn(&str) -> bool,
+        is_selected: impl Fn(&str) -> bool,
     ) -> Vec<String> {
         let stored: BTreeMap<_, _> = self.mapping.declared_formats();
         let stored = |name: &str| stored.get(&column_key(name)).map(|(_, format)| format);
-        let is_open = |name: &str| stored(name).is_none() && self.mapping.infers_formats();
+        let is_undeclared = |name: &str| stored(name).is_none() && self.mapping.infers_formats();
         let has_full_years = |name: &str| {
             let pattern = stored(name).and_then(|format| format.date.as_deref());
             pattern.is_some_and(|pattern| pattern.contains("YYYY") && pattern.contains(['/', '-']))
         };
         let mut changed = Vec::new();
-        for (name, kind) in found.types.iter().filter(|(name, _)| is_meant(name)) {
+        for (name, kind) in found.types.iter().filter(|(name, _)| is_selected(name)) {
             let had_dates = has_full_years(name)
-                || (is_open(name) && self.mapping.column_type(name) == Some(ColumnType::Dates));
+                || (is_undeclared(name)
+                    && self.mapping.column_type(name) == Some(ColumnType::Dates));
             let has_numbers = matches!(kind, ColumnType::Whole | ColumnType::Numbers);
             if had_dates && has_numbers && !found.typed.contains(name) {
                 changed.push(format!("{name}: the cells were dates, and are now numbers"));
             }
         }
-        for open in found.unclear.iter().filter(|open| is_meant(&open.column)) {
+        for open in found.ambiguous.iter().filter(|open| is_selected(&open.column)) {
             // Two-digit years are a change only in a column that had other dates.
             let is_change = match open.setting {
                 Setting::Decimal | Setting::Date | Setting::Truth => true,
@@ -141,19 +143,20 @@ impl Records {
                 Setting::Type => false,
             };
             let lost_century = open.setting == Setting::FirstYear && has_full_years(&open.column);
-            if (is_change && is_open(&open.column)) || lost_century {
+            if (is_change && is_undeclared(&open.column)) || lost_century {
                 changed.push(format!("{}: {}", open.column, open.problem));
             }
         }
-        for (name, now) in found.written.iter().filter(|(name, _)| is_meant(name)) {
+        for (name, now) in found.written.iter().filter(|(name, _)| is_selected(name)) {
             let is_covered =
                 found.optional.contains(name) && self.mapping.column_type(name).is_some();
-            let differs = stored(name).map_or(is_open(name), |stored| contradicts(now, stored));
+            let differs =
+                stored(name).map_or(is_undeclared(name), |stored| contradicts(now, stored));
             if differs && !is_covered {
                 changed.push(format!("{name}: the cells now show {}", describe(now)));
             }
         }
-        for (name, mark) in found.decimals.iter().filter(|(name, _)| is_meant(name)) {
+        for (name, mark) in found.decimals.iter().filter(|(name, _)| is_selected(name)) {
             let has_comma = stored(name).is_some_and(|stored| stored.decimal == Some(','));
             if *mark == '.' && has_comma && !found.written.contains_key(name) {
                 changed.push(format!("{name}: the cells now show decimal = \".\""));
@@ -189,7 +192,7 @@ struct ReadableRows {
 }
 
 impl Table for ReadableRows {
-    fn below(&self) -> Option<&dyn Table> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(self.table.as_ref())
     }
 

@@ -3,14 +3,14 @@
 
 use super::Records;
 use crate::DataError;
-use crate::mapping::Mapped;
+use crate::mapping::MappedTable;
 use crate::source::{Number, Row, Table as _};
 
 /// Statistics of a column, for the data's owner only.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct ColumnContent {
     /// Whether any row has a value in the column.
-    pub any: bool,
+    pub has_values: bool,
     /// The smallest and the largest number, if there are numbers.
     pub range: Option<(f64, f64)>,
     /// Number of non-missing cells.
@@ -18,7 +18,7 @@ pub struct ColumnContent {
     /// Number of cells that parse as numbers.
     pub numbers: u64,
     /// Number of cells that parse as dates.
-    pub days: u64,
+    pub dates: u64,
 }
 
 impl Records {
@@ -28,12 +28,12 @@ impl Records {
     /// # Errors
     /// If the table cannot be opened.
     pub fn columns(&self) -> Result<Option<Vec<String>>, DataError> {
-        let names = Mapped::new(self.open()?, &self.mapping).names();
+        let names = MappedTable::new(self.open()?, &self.mapping).names();
         Ok(names.map(|names| names.iter().map(|name| on_one_line(name)).collect()))
     }
 
     /// Returns the source columns from which a job's column is derived.
-    pub fn made_of(&self, column: &str) -> Vec<String> {
+    pub fn source_columns(&self, column: &str) -> Vec<String> {
         self.mapping.inputs(column)
     }
 
@@ -42,24 +42,25 @@ impl Records {
     /// # Errors
     /// If the table cannot be read or lacks a column.
     pub fn column_contents(&self, columns: &[String]) -> Result<Vec<ColumnContent>, DataError> {
-        let mut table = Mapped::new(self.open()?, &self.mapping);
-        table.select(columns).map_err(|e| e.of_file(&self.path))?;
+        let mut table = MappedTable::new(self.open()?, &self.mapping);
+        table.select(columns).map_err(|e| e.with_file(&self.path))?;
         let (mut contents, mut row) =
             (vec![ColumnContent::default(); columns.len()], Row::default());
         let zone = table.zone();
-        while table.next(&mut row).map_err(|e| e.of_file(&self.path))? {
+        while table.next(&mut row).map_err(|e| e.with_file(&self.path))? {
             if row.defect().is_some() {
                 continue;
             }
             for (at, column) in contents.iter_mut().enumerate() {
                 let number = row.number(at);
-                column.any |= number != Number::Missing || row.list(at).is_some();
+                column.has_values |= number != Number::Missing || row.list(at).is_some();
                 column.cells += u64::from(number != Number::Missing);
                 column.numbers += u64::from(matches!(number, Number::Finite(_)));
-                column.days += u64::from(matches!(zone.day(row.cell(at)), Number::Finite(_)));
+                column.dates +=
+                    u64::from(matches!(zone.cell_seconds(row.cell(at)), Number::Finite(_)));
                 if let Number::Finite(number) = number {
-                    let (least, most) = column.range.unwrap_or((number, number));
-                    column.range = Some((least.min(number), most.max(number)));
+                    let (min, max) = column.range.unwrap_or((number, number));
+                    column.range = Some((min.min(number), max.max(number)));
                 }
             }
         }
@@ -92,7 +93,7 @@ mod tests {
     fn a_column_of_lists_is_there_for_a_card() {
         let (_dir, records) = records("t.jsonl", "{\"messages\": [{\"role\": \"user\"}]}\n", None);
         let contents = records.column_contents(&names(&["messages", "other"])).unwrap();
-        assert_eq!((contents[0].any, contents[1].any), (true, false));
+        assert_eq!((contents[0].has_values, contents[1].has_values), (true, false));
     }
 
     fn names(names: &[&str]) -> Vec<String> {
@@ -119,13 +120,13 @@ mod tests {
         let (_dir, dated) =
             records("t.csv", "day\n20240131\n31.1.2024\nMar  1 2024 12:00AM\n?\n", None);
         let contents = dated.column_contents(&names(&["day"])).unwrap();
-        assert_eq!((contents[0].cells, contents[0].days), (4, 3));
+        assert_eq!((contents[0].cells, contents[0].dates), (4, 3));
 
         let (_dir, lines) = records("t.jsonl", "{\"a\": 1}\n{\"a\": 2, \"b\": null}\n", None);
         assert_eq!(lines.columns().unwrap(), None);
         let contents = lines.column_contents(&names(&["a", "b", "c"])).unwrap();
         assert_eq!(
-            contents.iter().map(|contents| contents.any).collect::<Vec<_>>(),
+            contents.iter().map(|contents| contents.has_values).collect::<Vec<_>>(),
             [true, false, false]
         );
     }

@@ -8,9 +8,9 @@ use tributary_job::query::QuerySpec;
 use tributary_job::spec::DataSpec;
 
 use super::Records;
-use super::changes::{numbers_of_job, numbers_of_question};
+use super::changes::{numeric_job_columns, numeric_query_columns};
 use crate::DataError;
-use crate::mapping::Mapped;
+use crate::mapping::MappedTable;
 use crate::report::Report;
 use crate::source::survey::ColumnSurvey;
 use crate::source::{Row, Table, column_key};
@@ -20,10 +20,10 @@ use crate::source::{Row, Table, column_key};
 pub struct Inspection {
     /// The row count of [`Records::check`], if that check passes.
     pub rows: Option<u64>,
-    /// The result of [`Records::report`] or [`Records::report_question`].
+    /// The result of [`Records::report`] or [`Records::report_for_query`].
     pub report: Report,
     /// One message for each numeric or date column whose cells no longer match the stored format.
-    pub unsettled: Vec<String>,
+    pub changed_columns: Vec<String>,
 }
 
 impl Records {
@@ -33,20 +33,25 @@ impl Records {
     /// As [`Records::report`].
     pub fn inspect(&self, spec: &DataSpec) -> Result<Inspection, DataError> {
         self.mapping.check(spec)?;
-        self.inspect_by(self.open()?, &numbers_of_job(spec), |table| {
-            Report::of(&mut table.of_persons(spec.person_column.as_deref()).observed(), spec)
+        self.inspect_by(self.open()?, &numeric_job_columns(spec), |table| {
+            Report::from_table(
+                &mut table
+                    .with_person_column(spec.person_column.as_deref())
+                    .recording_unlisted_codes(),
+                spec,
+            )
         })
     }
 
     /// Inspects the table for a query.
     ///
     /// # Errors
-    /// As [`Records::report_question`].
-    pub fn inspect_question(&self, spec: &QuerySpec) -> Result<Inspection, DataError> {
+    /// As [`Records::report_for_query`].
+    pub fn inspect_for_query(&self, spec: &QuerySpec) -> Result<Inspection, DataError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
         person.map_or(Ok(()), |column| self.mapping.check_person(column))?;
-        self.inspect_by(self.open()?, &numbers_of_question(spec), |table| {
-            Report::of_question(&mut table.of_persons(person), spec)
+        self.inspect_by(self.open()?, &numeric_query_columns(spec), |table| {
+            Report::from_query(&mut table.with_person_column(person), spec)
         })
     }
 
@@ -54,17 +59,25 @@ impl Records {
         &self,
         mut table: Box<dyn Table>,
         numbers: &[String],
-        report: impl FnOnce(Mapped<'_>) -> Result<Report, DataError>,
+        report: impl FnOnce(MappedTable<'_>) -> Result<Report, DataError>,
     ) -> Result<Inspection, DataError> {
-        let of_file = |error: DataError| error.of_file(&self.path);
+        let of_file = |error: DataError| error.with_file(&self.path);
         let missing = self.mapping.missing();
-        let surveys = !numbers.is_empty() && self.has_written_formats();
-        let mut seen = Seen { surveys, survey: None, broken: None };
-        let watched = Watched { table: table.as_mut(), seen: &mut seen, missing: &missing };
-        let mut report = report(Mapped::new(Box::new(watched), &self.mapping)).map_err(of_file)?;
+        let surveys = !numbers.is_empty() && self.has_inferred_formats();
+        let mut observations = Observations { surveys, survey: None, broken: None };
+        let watched = ObservedTable {
+            table: table.as_mut(),
+            observations: &mut observations,
+            missing: &missing,
+        };
+        let mut report =
+            report(MappedTable::new(Box::new(watched), &self.mapping)).map_err(of_file)?;
         report.first_problem = report.first_problem.map(of_file);
-        let Seen { survey, broken, .. } = seen;
-        let rows = broken.is_none().then(|| self.check_known(Some(report.rows), 0).ok()).flatten();
+        let Observations { survey, broken, .. } = observations;
+        let rows = broken
+            .is_none()
+            .then(|| self.check_with_filtered_count(Some(report.rows), 0).ok())
+            .flatten();
         let inputs = self.input_keys(numbers);
         let is_input = |name: &str| inputs.contains(&column_key(name));
         // An invalid JSON line does not affect the survey of the other lines.
@@ -74,17 +87,17 @@ impl Records {
             None if survey.needs_other_columns(is_input) => self.survey(),
             None => Ok(survey.finish(table.notes())),
         });
-        let unsettled = match found {
+        let changed_columns = match found {
             Some(Ok(found)) => self.changed_columns(&found, is_input),
             // The report already includes the unreadable row.
             Some(Err(_)) | None => Vec::new(),
         };
-        Ok(Inspection { rows, report, unsettled })
+        Ok(Inspection { rows, report, changed_columns })
     }
 }
 
 /// Observations of the rows before the mapping is applied.
-struct Seen {
+struct Observations {
     /// Whether column formats need to be surveyed.
     surveys: bool,
     survey: Option<ColumnSurvey>,
@@ -93,20 +106,20 @@ struct Seen {
 }
 
 /// A table adapter that observes each row as it is read.
-struct Watched<'a> {
+struct ObservedTable<'a> {
     table: &'a mut dyn Table,
-    seen: &'a mut Seen,
+    observations: &'a mut Observations,
     missing: &'a [String],
 }
 
-impl Table for Watched<'_> {
-    fn below(&self) -> Option<&dyn Table> {
+impl Table for ObservedTable<'_> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(&*self.table)
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         self.table.select(columns)?;
-        if self.seen.surveys {
+        if self.observations.surveys {
             // Messages use the column names as the file spells them.
             let names = self.table.names().unwrap_or_default();
             let keys: HashMap<String, &String> =
@@ -116,7 +129,7 @@ impl Table for Watched<'_> {
                 Some(name) if !exact.contains(column) => (*name).clone(),
                 _ => column.clone(),
             };
-            self.seen.survey = Some(ColumnSurvey::new(columns.iter().map(name).collect()));
+            self.observations.survey = Some(ColumnSurvey::new(columns.iter().map(name).collect()));
         }
         Ok(())
     }
@@ -125,10 +138,10 @@ impl Table for Watched<'_> {
         if !self.table.next(row)? {
             return Ok(false);
         }
-        let Seen { survey, broken, .. } = &mut *self.seen;
+        let Observations { survey, broken, .. } = &mut *self.observations;
         match (row.defect(), survey) {
             (Some(defect), _) => {
-                _ = broken.get_or_insert_with(|| DataError::of_defect(defect, row.line()))
+                _ = broken.get_or_insert_with(|| DataError::from_defect(defect, row.line()))
             }
             (None, Some(survey)) => survey.add(row, self.missing)?,
             (None, None) => {}
@@ -145,7 +158,7 @@ mod tests {
 
     use super::*;
     use crate::records::Source;
-    use crate::source::{CsvForm, CsvTable};
+    use crate::source::{CsvDialect, CsvTable};
 
     fn spec() -> DataSpec {
         let amount = FeatureSpec::numeric("amount", 0.0, 9e3, Transform::Identity);
@@ -163,11 +176,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let records = records(dir.path().join("t.csv"), "y;Amount;kg\n", "");
         let rows = &b"y;Amount;kg\n1;5,25;1\n0;7;2\n1;8;3\n"[..];
-        let table = Box::new(CsvTable::written(rows, CsvForm::default(), None).unwrap());
-        let report = |mut table: Mapped<'_>| Report::of(&mut table, &spec());
+        let table = Box::new(CsvTable::with_dialect(rows, CsvDialect::default(), None).unwrap());
+        let report = |mut table: MappedTable<'_>| Report::from_table(&mut table, &spec());
         let found = records.inspect_by(table, &["amount".to_owned()], report).unwrap();
-        assert_eq!((found.rows, found.report.rows, found.unsettled.len()), (Some(3), 3, 1));
-        assert!(found.unsettled[0].starts_with("Amount: the cells now show"), "{found:?}");
+        assert_eq!((found.rows, found.report.rows, found.changed_columns.len()), (Some(3), 3, 1));
+        assert!(found.changed_columns[0].starts_with("Amount: the cells now show"), "{found:?}");
     }
 
     #[test]
@@ -191,10 +204,10 @@ mod tests {
                 let found = records.inspect(&spec()).unwrap();
                 let whole = records.survey().unwrap_or_default();
                 let changed = records.changed_columns(&whole, |name| name == "Amount");
-                assert_eq!(found.unsettled, changed, "{table}");
+                assert_eq!(found.changed_columns, changed, "{table}");
                 assert_eq!(found.rows, records.check().ok(), "{table}");
                 assert_eq!(found.report.remarks(), records.report(&spec()).unwrap().remarks());
-                told += found.unsettled.len();
+                told += found.changed_columns.len();
             }
         }
         assert!(told > 100, "{told}");

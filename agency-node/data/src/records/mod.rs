@@ -21,12 +21,12 @@ pub use self::changes::{Extent, FormatChanges};
 pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
 pub use self::registration::{Registration, RegistrationError};
-use crate::mapping::{Mapped, Mapping};
+use crate::mapping::{MappedTable, Mapping};
 use crate::query::pushdown::Database;
-use crate::query::{QuerySums, check_hidden, count};
+use crate::query::{QuerySums, check_hidden, compute_sums};
 use crate::report::Report;
 use crate::source::survey::{Findings, bad_files, select_all, survey};
-use crate::source::{self, ColumnTypes, CsvForm, Format, Names, Reading, Row, Table};
+use crate::source::{self, ColumnTypes, CsvDialect, Format, Names, ReadOptions, Row, Table};
 use crate::{Assets, DataError, Dataset, Skipped, check_counted, check_table};
 
 /// The source of a dataset's records.
@@ -108,8 +108,8 @@ impl Records {
     /// # Errors
     /// [`DataError`], which must stay local. No error depends on a cell.
     pub fn load(&self, spec: &DataSpec, assets: &Assets) -> Result<(Dataset, Skipped), DataError> {
-        let mut table = self.mapped(spec)?;
-        Dataset::read_table_tolerant(&mut table, spec, assets).map_err(|e| e.of_file(&self.path))
+        let mut table = self.open_for_job(spec)?;
+        Dataset::read_table_tolerant(&mut table, spec, assets).map_err(|e| e.with_file(&self.path))
     }
 
     /// Loads the records for a job, failing on any invalid record.
@@ -117,8 +117,8 @@ impl Records {
     /// # Errors
     /// [`DataError`] with the line of the first problem.
     pub fn load_strict(&self, spec: &DataSpec, assets: &Assets) -> Result<Dataset, DataError> {
-        let mut table = self.mapped(spec)?;
-        Dataset::read_table(&mut table, spec, assets).map_err(|e| e.of_file(&self.path))
+        let mut table = self.open_for_job(spec)?;
+        Dataset::read_table(&mut table, spec, assets).map_err(|e| e.with_file(&self.path))
     }
 
     /// Like [`Records::load`], for a tabular job. Also passes each record's cells in the extra `columns` to
@@ -126,15 +126,15 @@ impl Records {
     ///
     /// # Errors
     /// As [`Records::load`], also about `columns`.
-    pub fn load_beside(
+    pub fn load_with_extra_columns(
         &self,
         spec: &DataSpec,
         columns: &[String],
-        seen: impl FnMut(&Row),
+        on_record: impl FnMut(&Row),
     ) -> Result<(Dataset, Skipped), DataError> {
-        let mut table = self.mapped(spec)?;
-        Dataset::read_table_beside(&mut table, spec, columns, seen)
-            .map_err(|e| e.of_file(&self.path))
+        let mut table = self.open_for_job(spec)?;
+        Dataset::read_table_with_extra_columns(&mut table, spec, columns, on_record)
+            .map_err(|e| e.with_file(&self.path))
     }
 
     /// Computes the table's contribution to a query's sums, in grid steps. `hidden` columns are treated as
@@ -142,24 +142,25 @@ impl Records {
     ///
     /// # Errors
     /// [`DataError`], which must stay local. No error depends on a cell.
-    pub fn count<R: RngCore + CryptoRng>(
+    pub fn compute_sums<R: RngCore + CryptoRng>(
         &self,
         spec: &QuerySpec,
         hidden: &[String],
         grid: Grid,
         rng: &mut R,
     ) -> Result<QuerySums, DataError> {
-        let mut table = self.asked(spec)?;
+        let mut table = self.open_for_query(spec)?;
         check_hidden(spec, hidden)?;
-        count(&mut table, spec, grid, rng).map_err(|e| e.of_file(&self.path))
+        compute_sums(&mut table, spec, grid, rng).map_err(|e| e.with_file(&self.path))
     }
 
     /// Builds the data quality report for a query.
     ///
     /// # Errors
     /// If the table cannot be read or lacks a column, or the mapping is unsuitable for the query.
-    pub fn report_question(&self, spec: &QuerySpec) -> Result<Report, DataError> {
-        Report::of_question(&mut self.asked(spec)?, spec).map_err(|e| e.of_file(&self.path))
+    pub fn report_for_query(&self, spec: &QuerySpec) -> Result<Report, DataError> {
+        Report::from_query(&mut self.open_for_query(spec)?, spec)
+            .map_err(|e| e.with_file(&self.path))
     }
 
     /// Reads the rows of a statistical analysis, with the counts for the agency's own log.
@@ -173,14 +174,14 @@ impl Records {
         rng: &mut dyn CryptoRng,
     ) -> Result<(tributary_job::analyses::Table, QuerySums), DataError> {
         check_hidden(spec, hidden)?;
-        crate::query::read_analysis_table(&mut self.asked(spec)?, spec, rng)
-            .map_err(|e| e.of_file(&self.path))
+        crate::query::read_analysis_table(&mut self.open_for_query(spec)?, spec, rng)
+            .map_err(|e| e.with_file(&self.path))
     }
 
-    fn asked(&self, spec: &QuerySpec) -> Result<Mapped<'_>, DataError> {
+    fn open_for_query(&self, spec: &QuerySpec) -> Result<MappedTable<'_>, DataError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
         person.map_or(Ok(()), |column| self.mapping.check_person(column))?;
-        Ok(Mapped::new(self.open()?, &self.mapping).of_persons(person))
+        Ok(MappedTable::new(self.open()?, &self.mapping).with_person_column(person))
     }
 
     /// Builds the data quality report for a tabular job.
@@ -188,9 +189,9 @@ impl Records {
     /// # Errors
     /// If it cannot be read, lacks a column, or the mapping cannot serve the job.
     pub fn report(&self, spec: &DataSpec) -> Result<Report, DataError> {
-        let mut table = self.mapped(spec)?.observed();
-        let report = Report::of(&mut table, spec).map_err(|e| e.of_file(&self.path))?;
-        let first_problem = report.first_problem.map(|e| e.of_file(&self.path));
+        let mut table = self.open_for_job(spec)?.recording_unlisted_codes();
+        let report = Report::from_table(&mut table, spec).map_err(|e| e.with_file(&self.path))?;
+        let first_problem = report.first_problem.map(|e| e.with_file(&self.path));
         Ok(Report { first_problem, ..report })
     }
 
@@ -199,7 +200,7 @@ impl Records {
     /// # Errors
     /// [`DataError`] with the line of the problem.
     pub fn check(&self) -> Result<u64, DataError> {
-        self.check_after(None, 0)
+        self.check_with_row_count(None, 0)
     }
 
     /// Like [`Records::check`], but reuses a row count from [`Records::survey`] instead of reading the file again. For
@@ -207,40 +208,48 @@ impl Records {
     ///
     /// # Errors
     /// As [`Records::check`].
-    pub fn check_after(&self, counted: Option<u64>, declared: u64) -> Result<u64, DataError> {
-        let counted = counted.filter(|_| !self.mapping.filters() && !self.is_elsewhere());
-        self.check_known(counted, declared)
+    pub fn check_with_row_count(
+        &self,
+        counted: Option<u64>,
+        declared: u64,
+    ) -> Result<u64, DataError> {
+        let counted = counted.filter(|_| !self.mapping.has_row_filter() && !self.is_external());
+        self.check_with_filtered_count(counted, declared)
     }
 
     /// Validates the table. `counted` is the number of rows that pass the mapping's filter, if it is known and no row
     /// is defective.
-    fn check_known(&self, counted: Option<u64>, declared: u64) -> Result<u64, DataError> {
-        let check = |mut table: Mapped<'_>| match counted {
+    fn check_with_filtered_count(
+        &self,
+        counted: Option<u64>,
+        declared: u64,
+    ) -> Result<u64, DataError> {
+        let check = |mut table: MappedTable<'_>| match counted {
             Some(rows) => check_counted(&table, rows, declared),
             None => check_table(&mut table, declared),
         };
-        let of_file = |e: DataError| e.of_file(&self.path);
+        let with_file = |e: DataError| e.with_file(&self.path);
         let columns: Vec<String> = self.mapping.columns().map(str::to_owned).collect();
-        if self.is_elsewhere() {
+        if self.is_external() {
             // Use one connection, and start the database query only once.
             let table = self.open()?;
             let header = Box::new(Header(table.names().unwrap_or_default()));
-            Mapped::new(header, &self.mapping).select(&columns)?;
-            return check(Mapped::new(table, &self.mapping));
+            MappedTable::new(header, &self.mapping).select(&columns)?;
+            return check(MappedTable::new(table, &self.mapping));
         }
-        Mapped::new(self.open()?, &self.mapping).select(&columns).map_err(of_file)?;
+        MappedTable::new(self.open()?, &self.mapping).select(&columns).map_err(with_file)?;
         // A file none of whose columns can be read (Parquet with an unusual compression) is refused now.
         let mut table = self.open()?;
         if let Some(names) = table.names() {
-            select_all(table.as_mut(), names).map_err(of_file)?;
+            select_all(table.as_mut(), names).map_err(with_file)?;
         }
-        check(Mapped::new(self.open()?, &self.mapping)).map_err(of_file)
+        check(MappedTable::new(self.open()?, &self.mapping)).map_err(with_file)
     }
 
-    fn mapped(&self, spec: &DataSpec) -> Result<Mapped<'_>, DataError> {
+    fn open_for_job(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
         self.mapping.check(spec)?;
-        let table = Mapped::new(self.open()?, &self.mapping);
-        Ok(table.of_persons(spec.person_column.as_deref()))
+        let table = MappedTable::new(self.open()?, &self.mapping);
+        Ok(table.with_person_column(spec.person_column.as_deref()))
     }
 
     /// Surveys a file for its structure, column formats and row count, or a folder for its unusable files. External
@@ -249,24 +258,24 @@ impl Records {
     /// # Errors
     /// If it cannot be read, or no file of a folder can be used.
     pub fn survey(&self) -> Result<Findings, DataError> {
-        let mut reading = self.reading();
+        let mut reading = self.read_options();
         let of_files = matches!(reading.format, Format::Texts | Format::Images);
-        if self.path.is_dir() && of_files && !self.is_elsewhere() {
+        if self.path.is_dir() && of_files && !self.is_external() {
             let files = bad_files(source::open(&self.path, reading)?.as_mut());
-            let files = files.map_err(|e| e.of_file(&self.path))?;
-            return Ok(Findings { files, ..Findings::default() });
+            let files = files.map_err(|e| e.with_file(&self.path))?;
+            return Ok(Findings { bad_files: files, ..Findings::default() });
         }
-        if self.is_elsewhere() {
+        if self.is_external() {
             return Ok(Findings::default());
         }
-        if !self.mapping.knows_form() {
+        if !self.mapping.has_detected_format() {
             // Detect the header and multi-line cells, unless they are declared.
-            let CsvForm { delimiter, quoting, .. } = reading.csv;
-            reading.csv = CsvForm { delimiter, quoting, ..CsvForm::default() };
+            let CsvDialect { delimiter, quoting, .. } = reading.csv;
+            reading.csv = CsvDialect { delimiter, quoting, ..CsvDialect::default() };
         }
         (reading.types, reading.is_registered) = (ColumnTypes::default(), false);
         let mut table = source::open(&self.path, reading)?;
-        survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.of_file(&self.path))
+        survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
     }
 
     /// The worksheet or archive member that is read although the mapping names none, as a section to store with it.
@@ -274,7 +283,7 @@ impl Records {
     /// # Errors
     /// If the file cannot be opened, or has several tables.
     pub fn detected_part(&self) -> Result<String, DataError> {
-        source::detected_part(&self.path, &self.reading())
+        source::detected_part(&self.path, &self.read_options())
     }
 
     /// The bytes of the file, unpacked if it is compressed.
@@ -282,11 +291,12 @@ impl Records {
     /// # Errors
     /// If it cannot be opened.
     pub fn unpacked(&self) -> Result<source::Unpacked, DataError> {
-        source::unpacked(&self.path, &self.reading().part)
+        source::open_unpacked(&self.path, &self.read_options().part)
     }
 
-    fn reading(&self) -> Reading {
-        let mut reading = Reading { is_registered: true, ..self.mapping.reading(&self.path) };
+    fn read_options(&self) -> ReadOptions {
+        let mut reading =
+            ReadOptions { is_registered: true, ..self.mapping.read_options(&self.path) };
         if let Source::Format(format) = self.source {
             reading.format = format;
         }
@@ -294,7 +304,7 @@ impl Records {
     }
 
     /// Returns whether the records are in an external source that the file only describes.
-    fn is_elsewhere(&self) -> bool {
+    fn is_external(&self) -> bool {
         matches!(self.source, Source::Origin(_))
     }
 
@@ -306,7 +316,7 @@ impl Records {
             n => format!(", {n} mapped columns"),
         };
         let format = match &self.source {
-            Source::File => self.mapping.reading(&self.path).format.name(),
+            Source::File => self.mapping.read_options(&self.path).format.name(),
             Source::Format(format) => format.name(),
             Source::Origin(origin) => origin.name(),
         };
@@ -325,7 +335,7 @@ impl Records {
     pub fn open(&self) -> Result<Box<dyn Table>, DataError> {
         match &self.source {
             Source::Origin(origin) => origin.open(&self.path),
-            Source::File | Source::Format(_) => source::open(&self.path, self.reading()),
+            Source::File | Source::Format(_) => source::open(&self.path, self.read_options()),
         }
     }
 }
@@ -335,7 +345,7 @@ struct Header(Vec<String>);
 
 impl Table for Header {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        places(&self.0, columns).map(drop)
+        column_positions(&self.0, columns).map(drop)
     }
 
     fn next(&mut self, _row: &mut Row) -> Result<bool, DataError> {
@@ -351,7 +361,7 @@ impl Table for Header {
 ///
 /// # Errors
 /// If a column is missing or ambiguous.
-pub fn places(names: &[String], columns: &[String]) -> Result<Vec<usize>, DataError> {
-    let names = Names::of(names.iter().map(String::as_bytes));
+pub fn column_positions(names: &[String], columns: &[String]) -> Result<Vec<usize>, DataError> {
+    let names = Names::new(names.iter().map(String::as_bytes));
     columns.iter().map(|column| names.find(column)).collect()
 }

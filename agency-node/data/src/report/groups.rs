@@ -4,9 +4,9 @@
 use std::fmt::{self, Formatter};
 
 use super::Codes;
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
-use super::show::ReportDisplay;
+use super::display::ReportDisplay;
 use crate::source::Row;
 use crate::table::groups::{GroupColumn, GroupColumns};
 use tributary_value::matching::is_missing;
@@ -46,7 +46,7 @@ impl GroupReport {
         self.other += 1;
         let (cell, mut scratch) = (row.cell(column.at), Vec::new());
         let text = cell.text(&mut scratch);
-        match text.is_empty() || (is_missing(text) && !cell.is_bad()) {
+        match text.is_empty() || (is_missing(text) && !cell.is_invalid()) {
             true => self.missing += 1,
             false => self.codes.add(text),
         }
@@ -64,8 +64,8 @@ impl GroupReport {
         (*other > 0).then(|| {
             format!(
                 "{column}: {} of {} rows are in none of the groups that the job compares",
-                thousands(*other),
-                thousands(rows)
+                format_thousands(*other),
+                format_thousands(rows)
             )
         })
     }
@@ -76,9 +76,9 @@ impl ReportDisplay<'_> {
         let GroupReport { column, groups, other, missing, codes } = report;
         writeln!(f, "groups by {column}")?;
         for (name, rows) in groups {
-            writeln!(f, "  {:>12}  {name:?}", thousands(*rows))?;
+            writeln!(f, "  {:>12}  {name:?}", format_thousands(*rows))?;
         }
-        writeln!(f, "  {:>12}  other: in none of these", thousands(*other))?;
+        writeln!(f, "  {:>12}  other: in none of these", format_thousands(*other))?;
         if report.is_unmatched() {
             writeln!(f, "    no row is in any of the job's groups: is a code table missing?")?;
         }

@@ -4,9 +4,9 @@
 //! unlisted. All of it depends on records and stays at the agency. The unlisted values themselves are stored separately
 //! and shown only on request.
 
+mod display;
 mod groups;
-mod question;
-mod show;
+mod query;
 
 #[cfg(test)]
 mod tests;
@@ -19,18 +19,18 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, Transfo
 
 use crate::error::DataError;
 use crate::persons::Grouping;
-use crate::source::{Cell, Number, Row, Table, Unmapped};
+use crate::source::{Cell, Number, Row, Table, UnmappedCodes};
 use crate::table::bad_rows::{RowProblem, Skipped};
-use crate::table::cells::Cells;
+use crate::table::cells::TypedRow;
 use crate::table::columns::Columns;
 use tributary_value::matching::{ValueIndex, is_missing};
-use tributary_value::number::{Shape, shape_of};
+use tributary_value::number::{NumberFormat, detect_format};
 
+pub(crate) use self::display::NOTABLE_FRACTION;
 pub use self::groups::GroupReport;
-pub(crate) use self::show::NOTABLE;
 
 /// Maximum distinct unlisted values that are recorded per column.
-const KEPT_CODES: usize = 200;
+const MAX_RECORDED_CODES: usize = 200;
 
 /// The counts from one pass over a table.
 #[derive(Debug, Default)]
@@ -58,7 +58,7 @@ pub struct Report {
     /// One entry per sensitive attribute.
     pub groups: Vec<GroupReport>,
     /// Codes that the mapping's tables do not list.
-    pub unmapped: Vec<Unmapped>,
+    pub unmapped: Vec<UnmappedCodes>,
     /// The first error that strict reading would return.
     pub first_problem: Option<DataError>,
 }
@@ -81,7 +81,7 @@ pub struct ColumnReport {
     /// The non-numeric cells that would be numbers with a decimal comma.
     pub decimal_commas: u64,
     /// The non-numeric or unlisted cells that derive from an invalid date.
-    pub no_dates: u64,
+    pub invalid_dates: u64,
     /// Cells below the job's lower bound, which are clamped.
     pub below: u64,
     /// Cells above the job's upper bound, which are clamped.
@@ -95,7 +95,7 @@ pub struct ColumnReport {
 impl ColumnReport {
     /// Returns the counts of non-numeric and of unlisted cells, excluding invalid dates.
     fn without_dates(&self) -> (u64, u64) {
-        let Self { bad, unlisted, no_dates, .. } = self;
+        let Self { bad, unlisted, invalid_dates: no_dates, .. } = self;
         match self.is_category {
             true => (*bad, unlisted.saturating_sub(*no_dates)),
             false => (bad.saturating_sub(*no_dates), *unlisted),
@@ -117,7 +117,7 @@ impl Codes {
         let Ok(text) = std::str::from_utf8(text) else { return };
         if let Some(count) = self.0.get_mut(text) {
             *count += 1;
-        } else if self.0.len() < KEPT_CODES {
+        } else if self.0.len() < MAX_RECORDED_CODES {
             self.0.insert(text.to_owned(), 1);
         }
     }
@@ -135,7 +135,7 @@ impl Report {
     ///
     /// # Errors
     /// [`DataError`] if the file cannot be read or lacks a column; never for a cell.
-    pub fn of(table: &mut dyn Table, spec: &DataSpec) -> Result<Self, DataError> {
+    pub fn from_table(table: &mut dyn Table, spec: &DataSpec) -> Result<Self, DataError> {
         let columns = Columns::resolve(table, spec)?;
         let groups = GroupReport::all(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };
@@ -146,7 +146,7 @@ impl Report {
         features.extend(self::features(label.as_slice(), 0));
         let mut grouping =
             spec.person_column.as_ref().map(|_| Grouping::new(spec.records_per_person()));
-        let (mut row, mut cells, mut scratch) = (Row::default(), Cells::default(), Vec::new());
+        let (mut row, mut cells, mut scratch) = (Row::default(), TypedRow::default(), Vec::new());
         while table.next(&mut row)? {
             report.rows += 1;
             let read = columns.fill(&row, &mut cells);
@@ -178,8 +178,8 @@ impl Report {
                 report.add(column, *group, &row);
             }
         }
-        let there = (0..).zip(&report.labels).filter(|(_, (_, count))| *count > 0);
-        let lacks = spec.label.lacks(&there.map(|(class, _)| class).collect());
+        let present = (0..).zip(&report.labels).filter(|(_, (_, count))| *count > 0);
+        let lacks = spec.label.describe_missing_class(&present.map(|(class, _)| class).collect());
         report.same_labels = lacks.map(|lacks| format!("{}: {lacks}", spec.label.column));
         let notes = table.notes();
         (report.filtered, report.unmapped) = (notes.filtered, notes.unmapped);
@@ -190,7 +190,7 @@ impl Report {
 
     /// Marks the columns that the job's model uses as training targets.
     #[must_use]
-    pub fn of_job(mut self, spec: &JobSpec) -> Self {
+    pub fn with_job_targets(mut self, spec: &JobSpec) -> Self {
         let columns = self.columns.iter_mut().zip(spec.learned_features());
         columns.for_each(|(column, is_learned)| column.is_learned = is_learned);
         self
@@ -221,16 +221,16 @@ impl Report {
 }
 
 /// Accumulates the cell counts of one feature.
-struct Feature<'a> {
+struct FeatureCounter<'a> {
     spec: &'a FeatureSpec,
     /// The positions of the feature's cells in a row.
-    places: std::ops::Range<usize>,
+    positions: std::ops::Range<usize>,
     listed: ValueIndex,
     report: ColumnReport,
 }
 
 /// Creates counters for features whose cells are consecutive, starting at position `next`.
-fn features<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<Feature<'a>> {
+fn features<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<FeatureCounter<'a>> {
     let feature = |spec: &'a FeatureSpec| {
         let (name, listed, count) = match spec {
             FeatureSpec::Numeric { column, .. } => (column.clone(), ValueIndex::default(), 1),
@@ -242,11 +242,11 @@ fn features<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<Feature<'a>> {
                 (column.clone(), ValueIndex::new((0..).zip(values.iter().map(String::as_str))), 1)
             }
         };
-        let places = next..next + count;
+        let positions = next..next + count;
         next += count;
         let is_category = matches!(spec, FeatureSpec::Category { .. });
         let report = ColumnReport { column: name, is_category, ..ColumnReport::default() };
-        Feature { spec, places, listed, report }
+        FeatureCounter { spec, positions, listed, report }
     };
     specs.iter().map(feature).collect()
 }
@@ -273,13 +273,13 @@ fn label_values(spec: &DataSpec) -> Vec<(String, u64)> {
     }
 }
 
-impl Feature<'_> {
+impl FeatureCounter<'_> {
     fn add(&mut self, row: &Row, scratch: &mut Vec<u8>) {
         let report = &mut self.report;
-        for at in self.places.clone() {
+        for at in self.positions.clone() {
             let cell = row.cell(at);
             report.cells += 1;
-            report.no_dates += u64::from(row.is_no_date(at));
+            report.invalid_dates += u64::from(row.is_invalid_date(at));
             match self.spec {
                 _ if cell == Cell::Missing => report.missing += 1,
                 FeatureSpec::Category { .. } => {
@@ -287,7 +287,7 @@ impl Feature<'_> {
                     if self.listed.find(text).is_some() {
                         continue;
                     }
-                    if !cell.is_bad() && is_missing(text) {
+                    if !cell.is_invalid() && is_missing(text) {
                         report.missing += 1;
                     } else {
                         report.unlisted += 1;
@@ -297,8 +297,8 @@ impl Feature<'_> {
                 FeatureSpec::Numeric { min, max, .. } | FeatureSpec::Block { min, max, .. } => {
                     match row.number(at) {
                         Number::Missing => report.missing += 1,
-                        Number::Bad => {
-                            let is_comma = shape_of(cell.text(scratch)) == Shape::Comma;
+                        Number::Invalid => {
+                            let is_comma = detect_format(cell.text(scratch)) == NumberFormat::Comma;
                             report.decimal_commas += u64::from(is_comma);
                             report.bad += 1;
                         }

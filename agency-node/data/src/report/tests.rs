@@ -3,7 +3,7 @@
 use tributary_job::spec::{FeatureSpec, GroupSpec, LabelSpec, Transform};
 
 use super::*;
-use crate::mapping::{Mapped, Mapping};
+use crate::mapping::{MappedTable, Mapping};
 use crate::source::CsvTable;
 
 fn spec() -> DataSpec {
@@ -23,7 +23,7 @@ const TABLE: &[u8] = b"who,age,sex,p0,p1,ill\n\
 
 #[test]
 fn everything_is_counted_and_the_first_problem_kept() {
-    let report = Report::of(&mut CsvTable::new(TABLE, b',').unwrap(), &spec()).unwrap();
+    let report = Report::from_table(&mut CsvTable::new(TABLE, b',').unwrap(), &spec()).unwrap();
     assert_eq!((report.rows, report.used, report.persons), (9, 4, Some(3)));
     assert_eq!(
         (report.skipped.ragged, report.skipped.not_utf8, report.skipped.unknown_labels),
@@ -42,10 +42,10 @@ fn everything_is_counted_and_the_first_problem_kept() {
     let block = &report.columns[2];
     assert_eq!((block.column.as_str(), block.cells), ("p0..p1", 14));
     assert_eq!((block.missing, block.bad, block.above), (1, 1, 1));
-    let quiet = report.shown(false).to_string();
+    let quiet = report.display(false).to_string();
     assert!(!quiet.contains("secret") && !quiet.contains("maybe"), "{quiet}");
     assert!(quiet.contains("29 % out of the job's bounds"), "{quiet}");
-    let open = report.shown(true).to_string();
+    let open = report.display(true).to_string();
     assert!(open.contains("\"secret\"") && open.contains("\"maybe\""), "{open}");
     let problem = report.verdict().unwrap_err().to_string();
     assert_eq!(problem, "line 5: column \"p0\" is not a finite number (leave it empty if missing)");
@@ -55,11 +55,11 @@ fn everything_is_counted_and_the_first_problem_kept() {
 fn columns_are_counted_without_a_label_too() {
     let spec = DataSpec { label: LabelSpec::next_token(), ..spec() };
     let table = b"who,age,sex,p0,p1\na,10,f,0,1\nb,,m,0,1\n";
-    let report = Report::of(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
+    let report = Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
     assert_eq!((report.used, report.skipped.unknown_labels, report.persons), (2, 0, Some(2)));
     let missing: Vec<u64> = report.columns.iter().map(|column| column.missing).collect();
     assert_eq!((missing, report.columns[2].above), (vec![1, 0, 0], 0));
-    assert!(!report.shown(true).to_string().contains("labels"));
+    assert!(!report.display(true).to_string().contains("labels"));
     report.verdict().unwrap();
 }
 
@@ -91,11 +91,12 @@ const REGRESSION: &str = r#"
 fn missing_cells_are_remarked_on_where_they_are_learned() {
     let spec = JobSpec::from_toml(REGRESSION).unwrap();
     let table = b"x,y\n1,2\n,3\n2,\n3,4\n";
-    let report = Report::of(&mut CsvTable::new(&table[..], b',').unwrap(), &spec.data).unwrap();
+    let report =
+        Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec.data).unwrap();
     assert!(report.remarks().is_empty());
-    let report = report.of_job(&spec);
+    let report = report.with_job_targets(&spec);
     assert_eq!(report.remarks(), ["y: 25 % missing, and the model learns the imputed value"]);
-    let text = report.shown(false).to_string();
+    let text = report.display(false).to_string();
     assert_eq!(text.matches("rows = \"not missing(..)\"").count(), 1, "{text}");
 }
 
@@ -105,7 +106,7 @@ fn what_to_do_about_cells_that_are_no_numbers_depends_on_them() {
     let spec = DataSpec::new(LabelSpec::binary("ill", "1", "0"), vec![age]);
     let shown = |table: &str| {
         let mut table = CsvTable::new(table.as_bytes(), b';').unwrap();
-        Report::of(&mut table, &spec).unwrap().shown(false).to_string()
+        Report::from_table(&mut table, &spec).unwrap().display(false).to_string()
     };
     let commas = shown("age;ill\n30,5;1\n41,5;0\n");
     assert!(commas.contains("not numbers: set decimal = \",\" in the mapping"), "{commas}");
@@ -116,22 +117,26 @@ fn what_to_do_about_cells_that_are_no_numbers_depends_on_them() {
 #[test]
 fn a_good_table_has_no_problem_and_an_empty_column_is_remarked_on() {
     let table = b"who,age,sex,p0,p1,ill\na,,f,0,1,1\nb,,m,0,1,0\n";
-    let report = Report::of(&mut CsvTable::new(&table[..], b',').unwrap(), &spec()).unwrap();
-    let text = report.shown(true).to_string();
+    let report =
+        Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec()).unwrap();
+    let text = report.display(true).to_string();
     assert!(text.contains("empty in every row"), "{text}");
     report.verdict().unwrap();
-    let empty = Report::of(&mut CsvTable::new(&table[..22], b',').unwrap(), &spec()).unwrap();
+    let empty =
+        Report::from_table(&mut CsvTable::new(&table[..22], b',').unwrap(), &spec()).unwrap();
     assert!(matches!(empty.verdict(), Err(DataError::Empty)));
-    assert!(Report::of(&mut CsvTable::new(&b"who\na\n"[..], b',').unwrap(), &spec()).is_err());
+    assert!(
+        Report::from_table(&mut CsvTable::new(&b"who\na\n"[..], b',').unwrap(), &spec()).is_err()
+    );
 }
 
 #[test]
 fn labels_that_are_all_the_same_are_remarked_on_and_no_mistake() {
-    let spec = DataSpec { label: LabelSpec::against_the_rest("ill", "yes"), ..spec() };
+    let spec = DataSpec { label: LabelSpec::one_versus_rest("ill", "yes"), ..spec() };
     let table = b"who,age,sex,p0,p1,ill\na,1,f,0,1,no\nb,2,m,0,1,no\n";
-    let report = Report::of(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
+    let report = Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
     assert_eq!(report.remarks(), ["ill: no row is \"yes\""]);
-    let text = report.shown(false).to_string();
+    let text = report.display(false).to_string();
     assert!(text.contains("    ill: no row is \"yes\": is a code table missing?\n"), "{text}");
     report.verdict().unwrap();
 }
@@ -141,12 +146,16 @@ fn codes_that_a_mapping_does_not_list_are_counted() {
     let mapping = "rows = \"p1 >= 0\"\n[columns.sex]\nvalues = { f = \"f\", m = \"m\" }";
     let mapping = Mapping::parse(mapping).unwrap();
     let inner = Box::new(CsvTable::new(TABLE, b',').unwrap());
-    let report = Report::of(&mut Mapped::new(inner, &mapping).observed(), &spec()).unwrap();
+    let report = Report::from_table(
+        &mut MappedTable::new(inner, &mapping).recording_unlisted_codes(),
+        &spec(),
+    )
+    .unwrap();
     assert_eq!((report.rows, report.filtered), (8, 1));
     let [sex] = &report.unmapped[..] else { panic!("one column has codes") };
     assert_eq!((sex.column.as_str(), sex.cells), ("sex", 1));
     assert_eq!(sex.codes, [("secret".to_owned(), 1)]);
-    let quiet = report.shown(false).to_string();
+    let quiet = report.display(false).to_string();
     assert!(quiet.contains("codes of sex") && !quiet.contains("secret"), "{quiet}");
 }
 
@@ -157,10 +166,10 @@ fn dates_that_cannot_be_read_are_named_as_dates() {
     let mapping = Mapping::parse(mapping).unwrap();
     let table = b"who,born,on,p0,p1,ill\na,1950-06-15,01.02.2000,0,1,1\nb,soon,tomorrow,0,0,1\n";
     let inner = Box::new(CsvTable::new(&table[..], b',').unwrap());
-    let report = Report::of(&mut Mapped::new(inner, &mapping), &spec()).unwrap();
-    let of = |column: &ColumnReport| (column.bad, column.unlisted, column.no_dates);
+    let report = Report::from_table(&mut MappedTable::new(inner, &mapping), &spec()).unwrap();
+    let of = |column: &ColumnReport| (column.bad, column.unlisted, column.invalid_dates);
     assert_eq!((of(&report.columns[0]), of(&report.columns[1])), ((1, 0, 1), (0, 2, 1)));
-    let text = report.shown(false).to_string();
+    let text = report.display(false).to_string();
     assert!(text.contains("1 derived from a date that cannot be read"), "{text}");
     assert!(!text.contains("not numbers") && !text.contains("soon"), "{text}");
     let remarks = report.remarks().join("\n");
@@ -178,12 +187,12 @@ fn rows_in_no_group_are_counted_and_said() {
     };
     let groups = vec![groups("sex", &["f", "m"], &[]), groups("age", &[], &[40.0])];
     let spec = DataSpec { person_column: None, groups, ..spec() };
-    let report = Report::of(&mut CsvTable::new(TABLE, b',').unwrap(), &spec).unwrap();
+    let report = Report::from_table(&mut CsvTable::new(TABLE, b',').unwrap(), &spec).unwrap();
     let [sex, age] = &report.groups[..] else { panic!("two columns") };
     assert_eq!(sex.groups, [("f".to_owned(), 4), ("m".to_owned(), 1)]);
     assert_eq!((sex.other, sex.missing), (1, 0));
     assert_eq!((age.other, age.groups[1].1), (0, 1));
-    let (quiet, open) = (report.shown(false).to_string(), report.shown(true).to_string());
+    let (quiet, open) = (report.display(false).to_string(), report.display(true).to_string());
     assert!(quiet.contains("groups by sex") && quiet.contains("other"), "{quiet}");
     assert!(!quiet.contains("secret") && open.contains("\"secret\""), "{open}");
     let remarks = report.remarks().join("\n");
@@ -193,6 +202,6 @@ fn rows_in_no_group_are_counted_and_said() {
     let mut spec = spec;
     spec.features.truncate(1);
     spec.groups[0].values = vec!["1".into(), "2".into()];
-    let report = Report::of(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
+    let report = Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
     assert!(matches!(report.verdict(), Err(DataError::Unmatched { column }) if column == "sex"));
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use super::row::Row;
 
 /// Maximum number of rows in a batch.
-pub(crate) const BATCH: usize = 4096;
+pub(crate) const MAX_BATCH_ROWS: usize = 4096;
 
 /// A batch of rows. Its buffers are reused for the next batch.
 #[derive(Debug, Default)]
@@ -19,36 +19,36 @@ pub struct Batch {
     /// Further rows, which have a [`Defect`](super::Defect) and no codes.
     pub(crate) defective: u64,
     /// The selected columns.
-    pub(crate) columns: Vec<Coded>,
+    pub(crate) columns: Vec<EncodedColumn>,
 }
 
 /// One dictionary-encoded column of a batch.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Coded {
+pub(crate) struct EncodedColumn {
     /// The code of each row. The same cell may have several codes.
     pub(crate) codes: Vec<u32>,
     /// Codes below this value keep their meaning from the previous batch.
-    pub(crate) known: usize,
+    pub(crate) known_codes: usize,
     /// The cells of the new codes, starting with code `known_codes`.
-    pub(crate) fresh: Row,
+    pub(crate) new_cells: Row,
 }
 
 /// Maps columns to the cells of a [`Row`], so that the same code can transform rows and dictionary entries.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Places {
+pub(crate) enum CellLayout {
     /// An ordinary row, with one cell per column.
-    OfRow,
+    Row,
     /// Dictionary entries: `cells` cells that all belong to `column`.
-    OfColumn { column: usize, cells: usize },
+    Column { column: usize, cells: usize },
 }
 
-impl Places {
+impl CellLayout {
     /// Returns the range of cells that belong to a column.
     #[inline]
-    pub(crate) fn of(self, wanted: usize) -> Range<usize> {
+    pub(crate) fn column_cells(self, wanted: usize) -> Range<usize> {
         match self {
-            Self::OfRow => wanted..wanted + 1,
-            Self::OfColumn { column, cells } => 0..if column == wanted { cells } else { 0 },
+            Self::Row => wanted..wanted + 1,
+            Self::Column { column, cells } => 0..if column == wanted { cells } else { 0 },
         }
     }
 }
@@ -56,33 +56,34 @@ impl Places {
 impl Batch {
     /// Returns whether every row is readable and every new cell is UTF-8, including those of filtered rows.
     pub fn is_readable(&self) -> bool {
-        self.defective == 0 && self.columns.iter().all(|column| column.fresh.is_text())
+        self.defective == 0 && self.columns.iter().all(|column| column.new_cells.is_utf8())
     }
 
     /// Returns each column's new dictionary entries. Changing one changes every row that uses it.
-    pub fn fresh(&mut self) -> impl Iterator<Item = &mut Row> {
-        self.columns.iter_mut().map(|column| &mut column.fresh)
+    pub fn new_cells(&mut self) -> impl Iterator<Item = &mut Row> {
+        self.columns.iter_mut().map(|column| &mut column.new_cells)
     }
 
     /// Resets the batch to `width` empty columns.
     pub(crate) fn start(&mut self, width: usize) {
         (self.rows, self.defective) = (0, 0);
-        self.columns.resize_with(width, Coded::default);
+        self.columns.resize_with(width, EncodedColumn::default);
         self.columns.iter_mut().for_each(|column| column.start(0));
     }
 
     /// Applies a cell-wise transformation to each column's new dictionary entries.
-    pub(crate) fn change(&mut self, change: impl Fn(&mut Row, Places)) {
-        for (column, Coded { fresh, .. }) in self.columns.iter_mut().enumerate() {
+    pub(crate) fn transform_new_cells(&mut self, change: impl Fn(&mut Row, CellLayout)) {
+        for (column, EncodedColumn { new_cells: fresh, .. }) in self.columns.iter_mut().enumerate()
+        {
             let cells = fresh.len();
-            change(fresh, Places::OfColumn { column, cells });
+            change(fresh, CellLayout::Column { column, cells });
         }
     }
 
     /// Keeps the rows for which `keep` is true, in order.
     pub(crate) fn retain(&mut self, keep: &[bool]) {
         self.rows = keep.iter().filter(|keep| **keep).count();
-        for Coded { codes, .. } in &mut self.columns {
+        for EncodedColumn { codes, .. } in &mut self.columns {
             // Compact without a data-dependent branch.
             let mut kept = 0;
             for (at, keep) in keep.iter().enumerate() {
@@ -95,35 +96,35 @@ impl Batch {
     }
 }
 
-impl Coded {
+impl EncodedColumn {
     /// Resets the column, keeping the meaning of the first `known` codes.
     pub(crate) fn start(&mut self, known: usize) {
-        self.known = known;
+        self.known_codes = known;
         self.codes.clear();
-        self.fresh.start(0, 0);
+        self.new_cells.start(0, 0);
     }
 
     /// Makes the column constant. All rows refer to the first of `new_cells`, which is missing until it is set.
     pub(crate) fn fill(&mut self, rows: usize) {
         self.start(0);
-        self.fresh.push();
+        self.new_cells.push();
         self.codes.resize(rows, 0);
     }
 
     /// Updates a per-code cache. `compute` is called with the index of each new cell.
     #[inline]
-    pub(crate) fn update<T>(&self, by_code: &mut Vec<T>, of: impl FnMut(usize) -> T) {
-        by_code.truncate(self.known);
-        by_code.extend((0..self.fresh.len()).map(of));
+    pub(crate) fn update<T>(&self, by_code: &mut Vec<T>, compute: impl FnMut(usize) -> T) {
+        by_code.truncate(self.known_codes);
+        by_code.extend((0..self.new_cells.len()).map(compute));
     }
 
     /// Looks up each row's code in a per-code cache, with `default` for a code that the cache lacks.
     #[inline]
-    pub(crate) fn each<'a, T: Copy>(
+    pub(crate) fn lookup_rows<'a, T: Copy>(
         &'a self,
         by_code: &'a [T],
-        none: T,
+        default: T,
     ) -> impl Iterator<Item = T> + 'a {
-        self.codes.iter().map(move |code| by_code.get(*code as usize).copied().unwrap_or(none))
+        self.codes.iter().map(move |code| by_code.get(*code as usize).copied().unwrap_or(default))
     }
 }

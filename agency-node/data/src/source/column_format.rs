@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::Zone;
 use super::row::{Cell, Number, Row};
 use tributary_value::calendar::Pattern;
-use tributary_value::number::{amount, with_comma, with_point};
+use tributary_value::number::{parse_amount, parse_with_decimal_comma, parse_with_decimal_point};
 
 /// The format of a column in the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -56,41 +56,43 @@ impl ColumnFormat {
 
     /// Interprets a cell according to this format. A cell that does not match is unchanged.
     pub fn apply(&self, row: &mut Row, at: usize) {
-        self.apply_in(row, at, &Zone::default());
+        self.apply_in_zone(row, at, &Zone::default());
     }
 
     /// Like [`ColumnFormat::apply`], and converts timestamps with a UTC offset to `zone`.
-    pub(crate) fn apply_in(&self, row: &mut Row, at: usize, zone: &Zone) {
+    pub(crate) fn apply_in_zone(&self, row: &mut Row, at: usize, zone: &Zone) {
         let date = |text: &str| {
             let pattern = Pattern::new(self.date.as_deref()?, self.first_year).ok()?;
-            pattern.read(text).map(|(moment, offset)| zone.told(moment, offset).to_string())
+            pattern.read(text).map(|(moment, offset)| zone.to_local(moment, offset).to_string())
         };
         if let (Cell::Integer(number), true) = (row.cell(at), self.date.is_some()) {
             let date = date(&number.to_string());
             return date.iter().for_each(|date| row.set_text(at, date.as_bytes()));
         }
         // A numeric value from the file format itself takes precedence.
-        let (Cell::Text(text), None) = (row.cell(at), row.meaning(at)) else { return };
+        let (Cell::Text(text), None) = (row.cell(at), row.number_override(at)) else { return };
         let Ok(text) = std::str::from_utf8(text) else { return };
         // A cell that the format does not affect stays untouched, so that it is read exactly as without a format.
-        let differs = |number: &f64| amount(text.as_bytes()) != Some(*number);
+        let differs = |number: &f64| parse_amount(text.as_bytes()) != Some(*number);
         let number = match self.decimal {
-            Some(',') if text.is_ascii() => text.contains(['.', ',']).then(|| with_comma(text)),
-            Some(',') => Some(with_comma(text).filter(differs)),
+            Some(',') if text.is_ascii() => {
+                text.contains(['.', ',']).then(|| parse_with_decimal_comma(text))
+            }
+            Some(',') => Some(parse_with_decimal_comma(text).filter(differs)),
             Some(_) if text.is_ascii() && !text.contains(',') => None,
-            Some(_) => Some(with_point(text).filter(differs)),
+            Some(_) => Some(parse_with_decimal_point(text).filter(differs)),
             None => None,
         };
         // Keep the text, because a job may list it as a category.
         if let Some(number) = number.flatten() {
-            return row.set_meaning(at, Number::Finite(number));
+            return row.override_number(at, Number::Finite(number));
         }
         if let Some(date) = date(text) {
             return row.set_text(at, date.as_bytes());
         }
         match text {
-            "t" | "T" if self.truth => row.set_meaning(at, Number::Finite(1.0)),
-            "f" | "F" if self.truth => row.set_meaning(at, Number::Finite(0.0)),
+            "t" | "T" if self.truth => row.override_number(at, Number::Finite(1.0)),
+            "f" | "F" if self.truth => row.override_number(at, Number::Finite(0.0)),
             _ => {}
         }
     }
@@ -104,7 +106,7 @@ mod tests {
         let mut row = Row::default();
         row.start(1, 1);
         row.set_text(0, text.as_bytes());
-        written.apply_in(&mut row, 0, &Zone::new("-05:00").unwrap());
+        written.apply_in_zone(&mut row, 0, &Zone::new("-05:00").unwrap());
         let text = row.cell(0).text(&mut Vec::new()).to_vec();
         (String::from_utf8(text).unwrap(), row.number(0))
     }
@@ -120,7 +122,7 @@ mod tests {
         ] {
             assert_eq!(read(&written, text), (text.to_owned(), Number::Finite(number)), "{text}");
         }
-        assert_eq!(read(&of(None, true), "unknown"), ("unknown".to_owned(), Number::Bad));
+        assert_eq!(read(&of(None, true), "unknown"), ("unknown".to_owned(), Number::Invalid));
         let date = ColumnFormat { date: Some("M/D/YYYY".into()), ..ColumnFormat::default() };
         assert_eq!(read(&date, "3/4/2020 9:00").0, "2020-03-04T09:00:00");
         assert_eq!(read(&date, "3/4/2020 9:00 UTC").0, "2020-03-04T04:00:00");

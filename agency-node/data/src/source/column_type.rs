@@ -35,7 +35,7 @@ impl ColumnType {
     }
 
     /// Returns the common type of a column in two files of one table, or `None` if the types are incompatible.
-    pub(super) fn with(self, other: Self) -> Option<Self> {
+    pub(super) fn unify(self, other: Self) -> Option<Self> {
         match (self, other) {
             (Self::Dates, Self::Dates) => Some(Self::Dates),
             (Self::Dates, _) | (_, Self::Dates) => None,
@@ -56,7 +56,7 @@ impl ColumnTypes {
     }
 
     /// Returns a column's stored type, if it has one.
-    pub(crate) fn of(&self, column: &str) -> Option<ColumnType> {
+    pub(crate) fn get(&self, column: &str) -> Option<ColumnType> {
         if self.0.is_empty() {
             return None;
         }

@@ -17,7 +17,7 @@ use super::{Notes, Structure};
 const CHUNK: usize = 1 << 16;
 
 /// A reader that yields its source as UTF-8.
-pub struct Decoded<R> {
+pub struct Utf8Reader<R> {
     source: R,
     /// Raw input. The bytes from `at` on have not been consumed.
     input: Vec<u8>,
@@ -27,18 +27,18 @@ pub struct Decoded<R> {
     is_fixed: bool,
     begun: bool,
     /// `None` for a file that is UTF-8.
-    other: Option<Other>,
+    transcoder: Option<Transcoder>,
 }
 
 /// The state of transcoding from an encoding other than UTF-8.
-struct Other {
+struct Transcoder {
     decoder: Decoder,
     output: Vec<u8>,
     at: usize,
     ended: bool,
 }
 
-impl<R: Read> Decoded<R> {
+impl<R: Read> Utf8Reader<R> {
     /// Wraps `source`. The `declared` encoding applies if there is no byte order mark.
     pub fn new(source: R, declared: Option<&'static Encoding>) -> Self {
         Self {
@@ -48,7 +48,7 @@ impl<R: Read> Decoded<R> {
             declared,
             is_fixed: false,
             begun: false,
-            other: None,
+            transcoder: None,
         }
     }
 
@@ -59,20 +59,22 @@ impl<R: Read> Decoded<R> {
 
     /// The notes of a table without a header: the encoding in use, once bytes have been read.
     pub(super) fn notes(&self) -> Notes {
-        let encoding = Some(self.other.as_ref().map_or(UTF_8, |other| other.decoder.encoding()));
+        let encoding = Some(
+            self.transcoder.as_ref().map_or(UTF_8, |transcoder| transcoder.decoder.encoding()),
+        );
         Notes { structure: Structure { encoding, ..Structure::default() }, ..Notes::default() }
     }
 
     /// Detects the encoding from the first bytes.
-    fn begin(&mut self) -> io::Result<()> {
+    fn detect_encoding(&mut self) -> io::Result<()> {
         self.refill()?;
         self.begun = true;
         let marked = Encoding::for_bom(&self.input);
         let marked = marked.filter(|(marked, _)| !self.is_fixed || Some(*marked) == self.declared);
         self.at = marked.map_or(0, |(_, length)| length);
         let encoding = marked.map(|(encoding, _)| encoding).or(self.declared);
-        let encoding = encoding.or_else(|| wide(&self.input)).unwrap_or(UTF_8);
-        self.other = (encoding != UTF_8).then(|| Other {
+        let encoding = encoding.or_else(|| detect_utf16(&self.input)).unwrap_or(UTF_8);
+        self.transcoder = (encoding != UTF_8).then(|| Transcoder {
             decoder: encoding.new_decoder_without_bom_handling(),
             output: Vec::new(),
             at: 0,
@@ -91,7 +93,7 @@ impl<R: Read> Decoded<R> {
 }
 
 /// Detects UTF-16 without a byte order mark: every other byte of a header in Latin letters is zero.
-fn wide(first: &[u8]) -> Option<&'static Encoding> {
+fn detect_utf16(first: &[u8]) -> Option<&'static Encoding> {
     match first {
         [a, 0, b, 0, ..] if *a != 0 && *b != 0 => Some(UTF_16LE),
         [0, a, 0, b, ..] if *a != 0 && *b != 0 => Some(UTF_16BE),
@@ -99,37 +101,37 @@ fn wide(first: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-impl<R: Read> Read for Decoded<R> {
+impl<R: Read> Read for Utf8Reader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         if !self.begun {
-            self.begin()?;
+            self.detect_encoding()?;
         }
-        let Some(mut other) = self.other.take() else {
+        let Some(mut transcoder) = self.transcoder.take() else {
             if self.at >= self.input.len() {
                 // The examined prefix is consumed, so read directly without copying.
                 return self.source.read(out);
             }
-            return Ok(give(&self.input, &mut self.at, out));
+            return Ok(copy_available(&self.input, &mut self.at, out));
         };
-        while other.at >= other.output.len() && !other.ended {
+        while transcoder.at >= transcoder.output.len() && !transcoder.ended {
             let more = self.at < self.input.len() || self.refill()?;
             let input = self.input.get(self.at..).unwrap_or_default();
-            other.output.resize(4 * CHUNK, 0);
+            transcoder.output.resize(4 * CHUNK, 0);
             let (result, read, written, _) =
-                other.decoder.decode_to_utf8(input, &mut other.output, !more);
-            (self.at, other.at) = (self.at + read, 0);
-            other.output.truncate(written);
-            other.ended = !more && result == CoderResult::InputEmpty;
+                transcoder.decoder.decode_to_utf8(input, &mut transcoder.output, !more);
+            (self.at, transcoder.at) = (self.at + read, 0);
+            transcoder.output.truncate(written);
+            transcoder.ended = !more && result == CoderResult::InputEmpty;
         }
-        let given = give(&other.output, &mut other.at, out);
-        self.other = Some(other);
+        let given = copy_available(&transcoder.output, &mut transcoder.at, out);
+        self.transcoder = Some(transcoder);
         Ok(given)
     }
 }
 
 /// Returns whether non-UTF-8 text seems to use an MS-DOS code page. Its umlauts and accents are punctuation in
 /// Windows-1252, which does not occur between two letters.
-pub(super) fn is_of_dos(text: &[u8]) -> bool {
+pub(super) fn looks_like_dos(text: &[u8]) -> bool {
     text.windows(3).any(|letters| {
         matches!(letters, [first, 0x81 | 0x82 | 0x84 | 0x87 | 0x88 | 0x94, last]
             if first.is_ascii_alphabetic() && last.is_ascii_alphabetic())
@@ -137,12 +139,12 @@ pub(super) fn is_of_dos(text: &[u8]) -> bool {
 }
 
 /// Converts a whole text to UTF-8 if its encoding is detectable, and replaces CRLF with LF.
-pub(super) fn text(bytes: Vec<u8>) -> Vec<u8> {
+pub(super) fn normalise_text(bytes: Vec<u8>) -> Vec<u8> {
     let mut text = bytes;
-    if Encoding::for_bom(&text).is_some() || wide(&text).is_some() {
+    if Encoding::for_bom(&text).is_some() || detect_utf16(&text).is_some() {
         let mut decoded = Vec::with_capacity(text.len());
         // Reading from memory does not fail.
-        _ = Decoded::new(text.as_slice(), None).read_to_end(&mut decoded);
+        _ = Utf8Reader::new(text.as_slice(), None).read_to_end(&mut decoded);
         text = decoded;
     }
     let mut last = 0;
@@ -160,7 +162,7 @@ pub(super) fn text(bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// Copies as many bytes as fit into `out`, and advances `at`.
-fn give(from: &[u8], at: &mut usize, out: &mut [u8]) -> usize {
+fn copy_available(from: &[u8], at: &mut usize, out: &mut [u8]) -> usize {
     let rest = from.get(*at..).unwrap_or_default();
     let count = rest.len().min(out.len());
     out.iter_mut().zip(rest).for_each(|(out, byte)| *out = *byte);
@@ -175,7 +177,7 @@ mod tests {
 
     fn read(bytes: &[u8], declared: Option<&'static Encoding>) -> Vec<u8> {
         let mut out = Vec::new();
-        Decoded::new(bytes, declared).read_to_end(&mut out).unwrap();
+        Utf8Reader::new(bytes, declared).read_to_end(&mut out).unwrap();
         out
     }
 
@@ -195,9 +197,9 @@ mod tests {
             wide(false, u16::to_be_bytes),
         ] {
             assert!(read(&bytes, None) == plain.as_bytes(), "{:?}", &bytes[..4]);
-            assert!(text(bytes) == plain.as_bytes());
+            assert!(normalise_text(bytes) == plain.as_bytes());
         }
-        assert_eq!(text(b"a\r\n\r\nb\r".to_vec()), b"a\n\nb\r");
+        assert_eq!(normalise_text(b"a\r\n\r\nb\r".to_vec()), b"a\n\nb\r");
     }
 
     /// Uses adjacent characters whose misaligned halves form a line feed.
@@ -215,10 +217,10 @@ mod tests {
     #[test]
     fn letters_of_ms_dos_are_told_from_those_of_windows() {
         for text in [&b"M\x81ller"[..], b"Stra\xe1e in K\x94ln", b"J\x84ger"] {
-            assert!(is_of_dos(text), "{text:?}");
+            assert!(looks_like_dos(text), "{text:?}");
         }
         for text in [&b"M\xfcller"[..], b"\x84Wort\x94 und", b"d\x92Or", b"Gro\xdf", b"", b"abc"] {
-            assert!(!is_of_dos(text), "{text:?}");
+            assert!(!looks_like_dos(text), "{text:?}");
         }
     }
 

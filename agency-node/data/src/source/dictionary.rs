@@ -4,7 +4,7 @@
 //! found again gets a new code, which only costs time. Probing stops after a few slots, so values that are crafted to
 //! collide are no slower than values that all differ. The dictionary does not interpret values.
 
-use super::batch::{BATCH, Coded};
+use super::batch::{EncodedColumn, MAX_BATCH_ROWS};
 use super::row::Row;
 
 /// The code of a missing cell.
@@ -13,24 +13,24 @@ pub(crate) const MISSING: u32 = 0;
 /// Maximum entries per column when few columns are read; otherwise the limit is the batch size. There are only two
 /// limits, because a reset takes time and the researcher chooses the columns: a limit per width would reveal a column's
 /// cardinality through timing.
-const MOST_VALUES: usize = 1 << 16;
+const MAX_ENTRIES: usize = 1 << 16;
 const FEW_COLUMNS: usize = 8;
 
 /// The storage allowance for long texts, in bytes per allowed entry.
 const BYTES_PER_VALUE: usize = 32;
 
 /// Maximum slots probed per lookup.
-const PROBES: usize = 8;
+const MAX_PROBES: usize = 8;
 
 /// The initial number of slots, a power of two.
-const FIRST_SLOTS: usize = 1 << 11;
+const INITIAL_SLOTS: usize = 1 << 11;
 
 /// The bits of a slot that hold the code. The rest hold a tag from the key's hash, which avoids most key comparisons.
-const CODE: u32 = (1 << 17) - 1;
-const _: () = assert!(MOST_VALUES + BATCH < CODE as usize);
+const CODE_MASK: u32 = (1 << 17) - 1;
+const _: () = assert!(MAX_ENTRIES + MAX_BATCH_ROWS < CODE_MASK as usize);
 
 /// Maximum length of a text that is stored inline in its key, with its length in the last byte.
-const SHORT: usize = 15;
+const MAX_INLINE_BYTES: usize = 15;
 
 /// 2^64 over the golden ratio (Knuth, The Art of Computer Programming 3, 6.4).
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -47,23 +47,23 @@ pub(crate) struct Dictionary {
     keys: Vec<u128>,
     /// The long texts, each followed by its length.
     long: Vec<u8>,
-    most: usize,
+    max_entries: usize,
 }
 
 /// A free slot for a key, and the hash tag to store in it.
-type Free = (usize, u32);
+type FreeSlot = (usize, u32);
 
 impl Dictionary {
     /// Creates the dictionary for one of `width` columns.
     pub(crate) fn new(width: usize) -> Self {
-        let most = if width <= FEW_COLUMNS { MOST_VALUES } else { BATCH };
+        let max_entries = if width <= FEW_COLUMNS { MAX_ENTRIES } else { MAX_BATCH_ROWS };
         let (small, keys, long) = Default::default();
-        Self { slots: vec![MISSING; FIRST_SLOTS], small, keys, long, most }
+        Self { slots: vec![MISSING; INITIAL_SLOTS], small, keys, long, max_entries }
     }
 
     /// Starts a batch. The dictionary is reset if it is full or `reset` is true.
-    pub(crate) fn start(&mut self, column: &mut Coded, forget: bool) {
-        if forget || self.is_full() {
+    pub(crate) fn start(&mut self, column: &mut EncodedColumn, reset: bool) {
+        if reset || self.is_full() {
             self.slots.fill(MISSING);
             self.small.clear();
             self.keys.clear();
@@ -72,13 +72,13 @@ impl Dictionary {
         column.start(self.keys.len());
         if self.keys.is_empty() {
             self.keys.push(0);
-            column.fresh.push();
+            column.new_cells.push();
         }
     }
 
     /// Returns whether the next batch will reset the dictionary.
     pub(crate) fn is_full(&self) -> bool {
-        self.keys.len() > self.most || self.long.len() > self.most * BYTES_PER_VALUE
+        self.keys.len() > self.max_entries || self.long.len() > self.max_entries * BYTES_PER_VALUE
     }
 
     /// Returns the code of the value with these bits. For a new value, `put` writes its cell at the given position of
@@ -87,16 +87,16 @@ impl Dictionary {
     pub(crate) fn code(
         &mut self,
         bits: u128,
-        fresh: &mut Row,
+        new_cells: &mut Row,
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
-        if bits < 2 * self.most as u128 {
+        if bits < 2 * self.max_entries as u128 {
             let known = self.small.get(bits as usize).copied().filter(|code| *code != MISSING);
-            return known.unwrap_or_else(|| self.add(bits, None, fresh, put));
+            return known.unwrap_or_else(|| self.add(bits, None, new_cells, put));
         }
         match self.find(bits, |key| key == bits) {
             Ok(code) => code,
-            Err(slot) => self.add(bits, slot, fresh, put),
+            Err(slot) => self.add(bits, slot, new_cells, put),
         }
     }
 
@@ -105,20 +105,20 @@ impl Dictionary {
     pub(crate) fn code_of_text(
         &mut self,
         (bytes, length): (&[u8], usize),
-        fresh: &mut Row,
+        new_cells: &mut Row,
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
-        if length > SHORT {
-            return self.code_of_long(bytes.get(..length).unwrap_or(bytes), fresh, put);
+        if length > MAX_INLINE_BYTES {
+            return self.code_of_long(bytes.get(..length).unwrap_or(bytes), new_cells, put);
         }
         let text = first_bytes(bytes) & ((1 << (8 * length)) - 1);
-        self.code(text | (length as u128) << (8 * SHORT), fresh, put)
+        self.code(text | (length as u128) << (8 * MAX_INLINE_BYTES), new_cells, put)
     }
 
     fn code_of_long(
         &mut self,
         text: &[u8],
-        fresh: &mut Row,
+        new_cells: &mut Row,
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         let words = text.as_chunks().0.iter().chain(text.last_chunk());
@@ -127,30 +127,31 @@ impl Dictionary {
         });
         let length = text.len().to_le_bytes();
         let is_same = |key: u128| {
-            let kept = || self.long.get(..((key & !LONG) >> 64) as usize)?.strip_suffix(&length);
+            let kept =
+                || self.long.get(..((key & !LONG_TEXT_TAG) >> 64) as usize)?.strip_suffix(&length);
             is_long(key) && key as u64 == hash && kept().is_some_and(|kept| kept.ends_with(text))
         };
-        let key = LONG | u128::from(hash);
+        let key = LONG_TEXT_TAG | u128::from(hash);
         self.find(key, is_same).unwrap_or_else(|slot| {
             self.long.extend_from_slice(text);
             self.long.extend_from_slice(&length);
-            self.add(key | (self.long.len() as u128) << 64, slot, fresh, put)
+            self.add(key | (self.long.len() as u128) << 64, slot, new_cells, put)
         })
     }
 
     /// Returns the code with a matching key. Otherwise the error holds a free slot, if probing found one.
     #[inline(always)]
-    fn find(&self, key: u128, is_same: impl Fn(u128) -> bool) -> Result<u32, Option<Free>> {
+    fn find(&self, key: u128, is_same: impl Fn(u128) -> bool) -> Result<u32, Option<FreeSlot>> {
         let high = if is_long(key) { 0 } else { (key >> 64) as u64 };
         let bits = key as u64 ^ high.wrapping_mul(GOLDEN);
         let hash = (bits ^ bits >> 32).wrapping_mul(GOLDEN);
         let first = (hash >> (u64::BITS - self.slots.len().trailing_zeros())) as usize;
-        let tag = hash as u32 & !CODE;
-        for probe in 0..PROBES {
+        let tag = hash as u32 & !CODE_MASK;
+        for probe in 0..MAX_PROBES {
             let slot = (first + probe) & (self.slots.len() - 1);
             let found = self.slots.get(slot).copied().unwrap_or(MISSING);
-            let code = found & CODE;
-            if found & !CODE == tag
+            let code = found & CODE_MASK;
+            if found & !CODE_MASK == tag
                 && code != MISSING
                 && self.keys.get(code as usize).is_some_and(|key| is_same(*key))
             {
@@ -167,27 +168,27 @@ impl Dictionary {
     fn add(
         &mut self,
         key: u128,
-        slot: Option<Free>,
-        fresh: &mut Row,
+        slot: Option<FreeSlot>,
+        new_cells: &mut Row,
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         let code = self.keys.len() as u32;
         self.keys.push(key);
         self.set(slot, code);
-        if key < 2 * self.most as u128 {
+        if key < 2 * self.max_entries as u128 {
             self.small.resize(self.small.len().max(key as usize + 1), MISSING);
             self.small.get_mut(key as usize).into_iter().for_each(|small| *small = code);
         }
         if 3 * self.keys.len() > self.slots.len() {
             self.grow();
         }
-        let at = fresh.push();
-        put(fresh, at);
+        let at = new_cells.push();
+        put(new_cells, at);
         code
     }
 
     #[inline]
-    fn set(&mut self, free: Option<Free>, code: u32) {
+    fn set(&mut self, free: Option<FreeSlot>, code: u32) {
         if let Some((slot, tag)) = free
             && let Some(slot) = self.slots.get_mut(slot)
         {
@@ -205,11 +206,11 @@ impl Dictionary {
 }
 
 /// The marker in the last byte of a long text's key.
-const LONG: u128 = 0xff << (8 * SHORT);
+const LONG_TEXT_TAG: u128 = 0xff << (8 * MAX_INLINE_BYTES);
 
 #[inline(always)]
 fn is_long(key: u128) -> bool {
-    key >= LONG
+    key >= LONG_TEXT_TAG
 }
 
 /// Returns the first sixteen bytes as a little-endian integer, padded with zeros.
@@ -228,11 +229,11 @@ mod tests {
 
     #[test]
     fn a_code_stands_for_one_text_and_memory_is_bounded() {
-        let (mut dictionary, mut column) = (Dictionary::new(1000), Coded::default());
+        let (mut dictionary, mut column) = (Dictionary::new(1000), EncodedColumn::default());
         let (mut texts, mut restarts) = (Vec::new(), 0);
         for batch in 0..40 {
             dictionary.start(&mut column, false);
-            restarts += usize::from(column.known == 0);
+            restarts += usize::from(column.known_codes == 0);
             // Texts that share a prefix or suffix, or differ only in zero bytes, with lengths on both sides of the
             // short-text limit.
             let text = |row: usize| match row % 4 {
@@ -246,34 +247,34 @@ mod tests {
                 let padded = format!("{text}{}", "z".repeat(row % 20));
                 let put = |row: &mut Row, at| row.set_text(at, text.as_bytes());
                 let text = (padded.as_bytes(), text.len());
-                column.codes.push(dictionary.code_of_text(text, &mut column.fresh, put));
+                column.codes.push(dictionary.code_of_text(text, &mut column.new_cells, put));
             }
-            column.update(&mut texts, |at| column.fresh.whole_text(at).to_vec());
+            column.update(&mut texts, |at| column.new_cells.untrimmed_text(at).to_vec());
             for (code, text) in column.codes.iter().zip(&rows) {
                 assert_eq!(texts[*code as usize], text.as_bytes());
             }
-            assert!(column.fresh.len() < 600, "what repeats is found again");
-            assert!(texts.len() <= BATCH + 1000);
+            assert!(column.new_cells.len() < 600, "what repeats is found again");
+            assert!(texts.len() <= MAX_BATCH_ROWS + 1000);
         }
         assert!(restarts > 2, "{restarts}");
     }
 
     #[test]
     fn small_and_large_numbers_are_found_again_until_it_begins_anew() {
-        let (mut dictionary, mut column) = (Dictionary::new(1000), Coded::default());
-        let (mut by_code, mut fresh) = (Vec::new(), Vec::new());
-        for values in [100, 100, BATCH, BATCH, 100, 100] {
+        let (mut dictionary, mut column) = (Dictionary::new(1000), EncodedColumn::default());
+        let (mut by_code, mut new_cells) = (Vec::new(), Vec::new());
+        for values in [100, 100, MAX_BATCH_ROWS, MAX_BATCH_ROWS, 100, 100] {
             dictionary.start(&mut column, false);
-            let numbers = (0..BATCH).map(|row| (row % values * 128) as i64);
+            let numbers = (0..MAX_BATCH_ROWS).map(|row| (row % values * 128) as i64);
             for number in numbers.clone() {
                 let put = |row: &mut Row, at| row.set_integer(at, number);
-                column.codes.push(dictionary.code(number as u128, &mut column.fresh, put));
+                column.codes.push(dictionary.code(number as u128, &mut column.new_cells, put));
             }
-            column.update(&mut by_code, |at| column.fresh.number(at));
+            column.update(&mut by_code, |at| column.new_cells.number(at));
             let expected = numbers.map(|number| Number::Finite(number as f64));
-            assert!(column.each(&by_code, Number::Bad).eq(expected));
-            fresh.push(column.fresh.len());
+            assert!(column.lookup_rows(&by_code, Number::Invalid).eq(expected));
+            new_cells.push(column.new_cells.len());
         }
-        assert_eq!(fresh, [101, 0, BATCH - 100, BATCH + 1, 101, 0]);
+        assert_eq!(new_cells, [101, 0, MAX_BATCH_ROWS - 100, MAX_BATCH_ROWS + 1, 101, 0]);
     }
 }

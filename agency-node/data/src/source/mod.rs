@@ -11,7 +11,7 @@ pub mod column_format;
 mod column_type;
 mod decode;
 pub(crate) mod dictionary;
-mod file_of;
+mod error_context;
 pub(crate) mod format;
 pub(crate) mod names;
 mod part;
@@ -34,16 +34,16 @@ pub use self::batch::Batch;
 pub use self::column_type::{ColumnType, ColumnTypes};
 pub use self::names::{Names, column_key};
 pub use self::part::Part;
-use self::restored::Restored;
+use self::restored::TypeRestoringTable;
 pub use self::row::{Cell, Defect, Number, Row};
-pub use self::table::{Notes, Structure, Table, Unmapped};
+pub use self::table::{Notes, Structure, Table, UnmappedCodes};
 pub use self::text_file::detected_part;
 pub use self::zone::Zone;
 use crate::error::{DataError, MappingError};
-pub use format::container::{Container, Unpacked, unpacked};
-pub use format::csv::{CsvForm, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
+pub use format::container::{Container, Unpacked, open_unpacked};
+pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout};
-pub(crate) use format::folder::name_of;
+pub(crate) use format::folder::record_file_name;
 pub use format::folder::{Content, Folder, Shape};
 pub use format::json::JsonLines;
 pub use format::parquet::{ParquetFolder, ParquetTable, parquet_parts};
@@ -73,7 +73,7 @@ pub enum Format {
 impl Format {
     /// Infers the format from the file name: `.parquet` and `.pq`, `.jsonl`, `.ndjson` and `.json`, `.xlsx` and
     /// `.xlsm`, otherwise CSV. A final `.gz` or `.zip` is ignored.
-    pub fn of(path: &Path) -> Self {
+    pub fn from_path(path: &Path) -> Self {
         let extension =
             unpacked_name(path).extension().and_then(|e| e.to_str()).unwrap_or_default();
         match extension.to_ascii_lowercase().as_str() {
@@ -112,13 +112,13 @@ pub fn table_name(path: &Path) -> String {
 
 /// Options for reading a file.
 #[derive(Debug, Clone)]
-pub struct Reading {
+pub struct ReadOptions {
     /// The file format.
     pub format: Format,
     /// The table's location within the file.
     pub part: Part,
     /// The known parts of the CSV dialect.
-    pub csv: CsvForm,
+    pub csv: CsvDialect,
     /// The encoding of text that is not UTF-8 and has no byte order mark.
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The time zone to which timestamps with a UTC offset are converted.
@@ -137,11 +137,11 @@ pub struct Reading {
     pub is_registered: bool,
 }
 
-impl Reading {
+impl ReadOptions {
     /// Infers the format from the path. All other options are left to be detected from the content.
-    pub fn of(path: &Path) -> Self {
+    pub fn from_path(path: &Path) -> Self {
         // Parquet is the only format in which a folder is a table without further settings.
-        let format = if path.is_dir() { Format::Parquet } else { Format::of(path) };
+        let format = if path.is_dir() { Format::Parquet } else { Format::from_path(path) };
         let (part, csv, zone, types) = Default::default();
         Self {
             format,
@@ -160,7 +160,7 @@ impl Reading {
 }
 
 /// The error message for a folder that is opened as a single table.
-const FOLDER: &str = "it is a folder without Parquet files: use --format texts or --format pictures to read each file as a record; any \
+const FOLDER_ADVICE: &str = "it is a folder without Parquet files: use --format texts or --format pictures to read each file as a record; any \
  other table must be a single file";
 
 /// Opens a file or folder. A folder of Parquet files is one table.
@@ -168,21 +168,21 @@ const FOLDER: &str = "it is a folder without Parquet files: use --format texts o
 /// # Errors
 /// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::Malformed`] (no Parquet file) or
 /// [`DataError::Mapping`] (no image size is declared). None of them depends on a cell.
-pub fn open(path: &Path, reading: Reading) -> Result<Box<dyn Table>, DataError> {
+pub fn open(path: &Path, reading: ReadOptions) -> Result<Box<dyn Table>, DataError> {
     let (types, zone) = (reading.types.clone(), reading.zone.clone());
     let table: Result<Box<dyn Table>, DataError> = match (reading.format, reading.shape) {
         (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => match path.is_dir() {
-            true => Err(DataError::Malformed(FOLDER.to_owned())),
+            true => Err(DataError::Malformed(FOLDER_ADVICE.to_owned())),
             false => text_file::open(path, &reading),
         },
         (Format::Parquet, _) if path.is_dir() => match ParquetFolder::new(path, &reading) {
-            Err(DataError::Empty) => Err(DataError::Malformed(FOLDER.to_owned())),
+            Err(DataError::Empty) => Err(DataError::Malformed(FOLDER_ADVICE.to_owned())),
             table => table.map(|t| Box::new(t) as _),
         },
         (Format::Parquet, _) => {
             let file = File::open(path).map_err(format::container::io_error(path))?;
             let table = ParquetTable::new(file).map_err(|e| text_file::misnamed_parquet(path, e));
-            table.map(|t| Box::new(t.in_zone(reading.zone).registered_as(reading.types)) as _)
+            table.map(|t| Box::new(t.in_zone(reading.zone).with_stored_types(reading.types)) as _)
         }
         (Format::Texts, _) => Folder::new(path, Content::Texts).map(|t| Box::new(t) as _),
         (Format::Images, Some(shape)) => {
@@ -193,6 +193,6 @@ pub fn open(path: &Path, reading: Reading) -> Result<Box<dyn Table>, DataError> 
             Err(MappingError::new("file.picture", problem).into())
         }
     };
-    let table = table.map_err(|error| error.of_file(path))?;
-    Ok(if types.is_empty() { table } else { Box::new(Restored::new(table, types, zone)) })
+    let table = table.map_err(|error| error.with_file(path))?;
+    Ok(if types.is_empty() { table } else { Box::new(TypeRestoringTable::new(table, types, zone)) })
 }

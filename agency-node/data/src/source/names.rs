@@ -16,14 +16,14 @@ pub fn column_key(name: &str) -> String {
 }
 
 /// Appends a column to a selection, and returns its position in the rows.
-pub(crate) fn want(wanted: &mut Vec<String>, column: &str) -> usize {
+pub(crate) fn push_column(wanted: &mut Vec<String>, column: &str) -> usize {
     wanted.push(column.to_owned());
     wanted.len() - 1
 }
 
 /// Returns a column's position in a selection, appending it only if it is absent.
-pub(crate) fn want_once(wanted: &mut Vec<String>, column: &str) -> usize {
-    wanted.iter().position(|known| known == column).unwrap_or_else(|| want(wanted, column))
+pub(crate) fn push_unique_column(wanted: &mut Vec<String>, column: &str) -> usize {
+    wanted.iter().position(|known| known == column).unwrap_or_else(|| push_column(wanted, column))
 }
 
 /// An index from column names to positions.
@@ -35,11 +35,11 @@ pub struct Names<'a> {
 
 impl<'a> Names<'a> {
     /// Indexes the names, which are in column order.
-    pub fn of(names: impl Iterator<Item = &'a [u8]>) -> Self {
+    pub fn new(names: impl Iterator<Item = &'a [u8]>) -> Self {
         let names: Vec<&[u8]> = names.map(<[u8]>::trim_ascii).collect();
         let mut exact = HashMap::new();
         for (at, name) in names.iter().enumerate() {
-            exact.entry(*name).and_modify(|place| *place = None).or_insert(Some(at));
+            exact.entry(*name).and_modify(|position| *position = None).or_insert(Some(at));
         }
         Self { names, exact }
     }
@@ -52,14 +52,14 @@ impl<'a> Names<'a> {
         let wanted = column.trim();
         let ambiguous = || DataError::AmbiguousColumn { column: column.to_owned() };
         match self.exact.get(wanted.as_bytes()) {
-            Some(place) => return place.ok_or_else(ambiguous),
+            Some(position) => return position.ok_or_else(ambiguous),
             None if self.names.is_empty() => {}
             None => {
                 let key = fold(wanted);
                 let alike = |name: &&[u8]| fold(&String::from_utf8_lossy(name)) == key;
                 let mut found = (0..).zip(&self.names).filter(|(_, name)| alike(name));
-                if let Some((place, _)) = found.next() {
-                    return if found.next().is_none() { Ok(place) } else { Err(ambiguous()) };
+                if let Some((position, _)) = found.next() {
+                    return if found.next().is_none() { Ok(position) } else { Err(ambiguous()) };
                 }
             }
         }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn the_same_letters_are_the_same_name_unless_two_columns_have_them() {
         let names = ["Age ", "größe", "no\u{a0}of visits", "A", "a", "x", "x"];
-        let names = Names::of(names.iter().map(|name| name.as_bytes()));
+        let names = Names::new(names.iter().map(|name| name.as_bytes()));
         let of = |column: &str| names.find(column);
         assert_eq!((of("Age").unwrap(), of("AGE").unwrap()), (0, 0));
         assert_eq!((of("gro\u{308}ße").unwrap(), of("No of  visits").unwrap()), (1, 2));

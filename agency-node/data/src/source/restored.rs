@@ -6,39 +6,41 @@
 //! noise does not cover.
 
 use tributary_value::calendar::{Moment, Pattern};
-use tributary_value::number::{with_comma, with_point};
+use tributary_value::number::{parse_with_decimal_comma, parse_with_decimal_point};
 
-use super::batch::Places;
+use super::batch::CellLayout;
 use super::{Batch, Cell, ColumnType, ColumnTypes, Number, Row, Table, Zone};
 use crate::error::DataError;
 
 /// A table whose text cells are read according to stored column types.
-pub(super) struct Restored {
+pub(super) struct TypeRestoringTable {
     table: Box<dyn Table>,
-    known: ColumnTypes,
+    stored_types: ColumnTypes,
     zone: Zone,
     /// Positions and stored types of the selected columns that have a type.
     typed: Vec<(usize, ColumnType)>,
 }
 
-impl Restored {
-    pub(super) fn new(table: Box<dyn Table>, known: ColumnTypes, zone: Zone) -> Self {
-        Self { table, known, zone, typed: Vec::new() }
+impl TypeRestoringTable {
+    pub(super) fn new(table: Box<dyn Table>, stored_types: ColumnTypes, zone: Zone) -> Self {
+        Self { table, stored_types, zone, typed: Vec::new() }
     }
 
-    fn restore(&self, row: &mut Row, cells: Places) {
+    fn restore(&self, row: &mut Row, cells: CellLayout) {
         for (column, stored) in &self.typed {
-            for at in cells.of(*column) {
-                let (Cell::Text(text), None) = (row.cell(at), row.meaning(at)) else { continue };
+            for at in cells.column_cells(*column) {
+                let (Cell::Text(text), None) = (row.cell(at), row.number_override(at)) else {
+                    continue;
+                };
                 if *stored == ColumnType::Dates {
                     if let Some((moment, offset)) = unambiguous_date(text) {
-                        row.set_text(at, self.zone.told(moment, offset).to_string().as_bytes());
+                        row.set_text(at, self.zone.to_local(moment, offset).to_string().as_bytes());
                     }
                 } else if let Some(number) = without_decimals(text) {
                     row.set_integer(at, number);
                 } else if let Some(number) = unambiguous_comma_number(text) {
                     // The text stays, because a job may list it as a category.
-                    row.set_meaning(at, Number::Finite(number));
+                    row.override_number(at, Number::Finite(number));
                 }
             }
         }
@@ -61,7 +63,7 @@ fn unambiguous_comma_number(text: &[u8]) -> Option<f64> {
         return None;
     }
     let text = std::str::from_utf8(text).ok()?;
-    with_comma(text).filter(|_| with_point(text).is_none())
+    parse_with_decimal_comma(text).filter(|_| parse_with_decimal_point(text).is_none())
 }
 
 /// A timestamp, with its UTC offset in seconds if the text has one.
@@ -90,21 +92,21 @@ fn unambiguous_date(text: &[u8]) -> Option<Instant> {
     }
 }
 
-impl Table for Restored {
-    fn below(&self) -> Option<&dyn Table> {
+impl Table for TypeRestoringTable {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(self.table.as_ref())
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         self.table.select(columns)?;
-        let types = columns.iter().map(|column| self.known.of(column)).enumerate();
+        let types = columns.iter().map(|column| self.stored_types.get(column)).enumerate();
         self.typed = types.filter_map(|(at, stored)| Some((at, stored?))).collect();
         Ok(())
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         let found = self.table.next(row)?;
-        self.restore(row, Places::OfRow);
+        self.restore(row, CellLayout::Row);
         Ok(found)
     }
 
@@ -112,7 +114,7 @@ impl Table for Restored {
         if !self.table.next_batch(batch)? {
             return Ok(false);
         }
-        batch.change(|row, cells| self.restore(row, cells));
+        batch.transform_new_cells(|row, cells| self.restore(row, cells));
         Ok(true)
     }
 

@@ -26,7 +26,7 @@ pub enum Number {
     /// The cell is missing.
     Missing,
     /// The cell is present but is not a finite number.
-    Bad,
+    Invalid,
     /// A finite number.
     Finite(f64),
 }
@@ -50,26 +50,26 @@ pub enum Defect {
 pub struct Row {
     line: u64,
     defect: Option<Defect>,
-    cells: Vec<Stored>,
+    cells: Vec<StoredCell>,
     bytes: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Stored {
+enum StoredCell {
     Missing,
     /// A text, as its untrimmed and trimmed ranges in `bytes`.
     Text {
         whole: (usize, usize),
         trimmed: (usize, usize),
         /// The numeric value under the column's format, if parsing the text alone would not give it.
-        meaning: Option<Number>,
+        number_override: Option<Number>,
     },
     Integer(i64),
     Real(f64),
     /// A number that was stored as a 32-bit float.
     Single(f64),
     /// A value derived from an invalid date. It reads as NaN.
-    NoDate,
+    InvalidDate,
     /// A JSON array, at this range of `bytes`. As a cell it is missing; only [`Row::list`] returns it.
     List(usize, usize),
 }
@@ -82,13 +82,13 @@ impl Row {
         self.defect = None;
         self.bytes.clear();
         self.cells.clear();
-        self.cells.resize(width, Stored::Missing);
+        self.cells.resize(width, StoredCell::Missing);
     }
 
     /// Appends a missing cell and returns its position.
     #[inline]
     pub(crate) fn push(&mut self) -> usize {
-        self.cells.push(Stored::Missing);
+        self.cells.push(StoredCell::Missing);
         self.cells.len() - 1
     }
 
@@ -104,25 +104,27 @@ impl Row {
     pub fn set_text(&mut self, at: usize, text: &[u8]) {
         let (start, trimmed) = (self.bytes.len(), text.trim_ascii());
         if trimmed.is_empty() {
-            return self.set(at, Stored::Missing);
+            return self.set(at, StoredCell::Missing);
         }
         self.bytes.extend_from_slice(text);
         let first = start + (text.len() - text.trim_ascii_start().len());
         let (whole, trimmed) = ((start, start + text.len()), (first, first + trimmed.len()));
-        self.set(at, Stored::Text { whole, trimmed, meaning: None });
+        self.set(at, StoredCell::Text { whole, trimmed, number_override: None });
     }
 
     /// Copies a cell from another row, including its white space.
-    pub fn copy(&mut self, at: usize, from: &Self, place: usize) {
-        match from.cell(place) {
+    pub fn copy(&mut self, at: usize, from: &Self, position: usize) {
+        match from.cell(position) {
             Cell::Text(_) => {
-                self.set_text(at, from.whole_text(place));
-                from.meaning(place).into_iter().for_each(|number| self.set_meaning(at, number));
+                self.set_text(at, from.untrimmed_text(position));
+                from.number_override(position)
+                    .into_iter()
+                    .for_each(|number| self.override_number(at, number));
             }
             cell => {
                 self.set_cell(at, cell);
-                self.keep_precision(at, from, place);
-                from.list(place).into_iter().for_each(|json| self.set_list(at, json));
+                self.keep_precision(at, from, position);
+                from.list(position).into_iter().for_each(|json| self.set_list(at, json));
             }
         }
     }
@@ -131,21 +133,21 @@ impl Row {
     pub(crate) fn set_list(&mut self, at: usize, json: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(json);
-        self.set(at, Stored::List(start, self.bytes.len()));
+        self.set(at, StoredCell::List(start, self.bytes.len()));
     }
 
     /// The JSON text of an array that stands in place of a cell.
     pub fn list(&self, at: usize) -> Option<&[u8]> {
         match self.cells.get(at) {
-            Some(Stored::List(start, end)) => self.bytes.get(*start..*end),
+            Some(StoredCell::List(start, end)) => self.bytes.get(*start..*end),
             _ => None,
         }
     }
 
     /// Returns a cell's untrimmed text, which is empty if the cell is not a text.
-    pub fn whole_text(&self, at: usize) -> &[u8] {
+    pub fn untrimmed_text(&self, at: usize) -> &[u8] {
         match self.cells.get(at) {
-            Some(Stored::Text { whole: (start, end), .. }) => {
+            Some(StoredCell::Text { whole: (start, end), .. }) => {
                 self.bytes.get(*start..*end).unwrap_or_default()
             }
             _ => b"",
@@ -153,84 +155,84 @@ impl Row {
     }
 
     /// Overrides the numeric value of a text cell. The text is kept for comparisons.
-    pub fn set_meaning(&mut self, at: usize, number: Number) {
+    pub fn override_number(&mut self, at: usize, number: Number) {
         match self.cells.get_mut(at) {
-            Some(Stored::Text { meaning, .. }) => *meaning = Some(number),
+            Some(StoredCell::Text { number_override: meaning, .. }) => *meaning = Some(number),
             // A non-text cell has only its numeric value, so it becomes missing.
-            Some(cell) if number == Number::Missing => *cell = Stored::Missing,
+            Some(cell) if number == Number::Missing => *cell = StoredCell::Missing,
             _ => {}
         }
     }
 
     /// Returns the overridden numeric value of a text cell, if one is set.
-    pub fn meaning(&self, at: usize) -> Option<Number> {
+    pub fn number_override(&self, at: usize) -> Option<Number> {
         match self.cells.get(at) {
-            Some(Stored::Text { meaning, .. }) => *meaning,
+            Some(StoredCell::Text { number_override: meaning, .. }) => *meaning,
             _ => None,
         }
     }
 
     /// A cell as a number.
     pub fn number(&self, at: usize) -> Number {
-        self.meaning(at).unwrap_or_else(|| self.cell(at).number())
+        self.number_override(at).unwrap_or_else(|| self.cell(at).number())
     }
 
     /// Sets a whole number.
     pub fn set_integer(&mut self, at: usize, value: i64) {
-        self.set(at, Stored::Integer(value));
+        self.set(at, StoredCell::Integer(value));
     }
 
     /// Sets any number.
     pub fn set_real(&mut self, at: usize, value: f64) {
-        self.set(at, Stored::Real(value));
+        self.set(at, StoredCell::Real(value));
     }
 
     /// Sets a number that was stored as a 32-bit float.
     pub fn set_single(&mut self, at: usize, value: f64) {
-        self.set(at, Stored::Single(value));
+        self.set(at, StoredCell::Single(value));
     }
 
     /// Marks a cell as derived from an invalid date. It reads as NaN, and reports can give the reason.
-    pub fn set_no_date(&mut self, at: usize) {
-        self.set(at, Stored::NoDate);
+    pub fn set_invalid_date(&mut self, at: usize) {
+        self.set(at, StoredCell::InvalidDate);
     }
 
     /// Whether a cell comes from a date that cannot be read.
-    pub fn is_no_date(&self, at: usize) -> bool {
-        matches!(self.cells.get(at), Some(Stored::NoDate))
+    pub fn is_invalid_date(&self, at: usize) -> bool {
+        matches!(self.cells.get(at), Some(StoredCell::InvalidDate))
     }
 
     /// Marks a number as 32-bit if it equals the 32-bit source cell from which it was derived.
-    pub fn keep_precision(&mut self, at: usize, from: &Self, place: usize) {
-        if let (Some(Stored::Real(value)), Some(Stored::Single(kept))) =
-            (self.cells.get(at), from.cells.get(place))
+    pub fn keep_precision(&mut self, at: usize, from: &Self, position: usize) {
+        if let (Some(StoredCell::Real(value)), Some(StoredCell::Single(kept))) =
+            (self.cells.get(at), from.cells.get(position))
             && value == kept
         {
-            self.set(at, Stored::Single(*kept));
+            self.set(at, StoredCell::Single(*kept));
         }
     }
 
     /// Returns whether a cell is usable as a person identifier.
-    pub fn identifies(&self, at: usize) -> bool {
+    pub fn is_valid_identifier(&self, at: usize) -> bool {
         /// An f32 represents every integer up to this value exactly.
         const EXACT: f64 = 16_777_216.0;
         match self.cells.get(at) {
-            Some(Stored::Single(value)) => value.abs() < EXACT,
-            _ => self.cell(at).identifies(),
+            Some(StoredCell::Single(value)) => value.abs() < EXACT,
+            _ => self.cell(at).is_valid_identifier(),
         }
     }
 
     /// Sets a cell to the given value.
     pub fn set_cell(&mut self, at: usize, cell: Cell<'_>) {
         match cell {
-            Cell::Missing => self.set(at, Stored::Missing),
+            Cell::Missing => self.set(at, StoredCell::Missing),
             Cell::Text(text) => self.set_text(at, text),
             Cell::Integer(value) => self.set_integer(at, value),
             Cell::Real(value) => self.set_real(at, value),
         }
     }
 
-    fn set(&mut self, at: usize, stored: Stored) {
+    fn set(&mut self, at: usize, stored: StoredCell) {
         if let Some(cell) = self.cells.get_mut(at) {
             *cell = stored;
         }
@@ -264,24 +266,24 @@ impl Row {
     /// Returns a cell. An out-of-range position reads as missing.
     pub fn cell(&self, at: usize) -> Cell<'_> {
         match self.cells.get(at) {
-            None | Some(Stored::Missing | Stored::List(..)) => Cell::Missing,
-            Some(Stored::Text { trimmed: (start, end), .. }) => {
+            None | Some(StoredCell::Missing | StoredCell::List(..)) => Cell::Missing,
+            Some(StoredCell::Text { trimmed: (start, end), .. }) => {
                 Cell::Text(self.bytes.get(*start..*end).unwrap_or_default())
             }
-            Some(Stored::Integer(value)) => Cell::Integer(*value),
-            Some(Stored::Real(value) | Stored::Single(value)) => Cell::Real(*value),
-            Some(Stored::NoDate) => Cell::Real(f64::NAN),
+            Some(StoredCell::Integer(value)) => Cell::Integer(*value),
+            Some(StoredCell::Real(value) | StoredCell::Single(value)) => Cell::Real(*value),
+            Some(StoredCell::InvalidDate) => Cell::Real(f64::NAN),
         }
     }
 
     /// Whether every text is UTF-8.
-    pub fn is_text(&self) -> bool {
-        self.bytes.is_ascii() || (0..self.len()).all(|at| self.is_text_at(at))
+    pub fn is_utf8(&self) -> bool {
+        self.bytes.is_ascii() || (0..self.len()).all(|at| self.is_utf8_at(at))
     }
 
     /// Returns whether a cell is valid UTF-8. Non-text cells are.
-    pub(crate) fn is_text_at(&self, at: usize) -> bool {
-        std::str::from_utf8(self.whole_text(at)).is_ok()
+    pub(crate) fn is_utf8_at(&self, at: usize) -> bool {
+        std::str::from_utf8(self.untrimmed_text(at)).is_ok()
     }
 }
 
@@ -307,29 +309,29 @@ impl<'a> Cell<'a> {
     pub fn number(self) -> Number {
         match self {
             Self::Missing => Number::Missing,
-            Self::Text(text) => match number::amount(text) {
+            Self::Text(text) => match number::parse_amount(text) {
                 Some(value) => Number::Finite(value),
                 None if matching::is_missing(text) => Number::Missing,
                 // A single letter may be a code: `f` means female as often as false.
-                None if text.len() == 1 => Number::Bad,
-                None => match matching::truth(text) {
+                None if text.len() == 1 => Number::Invalid,
+                None => match matching::parse_bool(text) {
                     Some(truth) => Number::Finite(f64::from(u8::from(truth))),
-                    None => Number::Bad,
+                    None => Number::Invalid,
                 },
             },
             Self::Integer(value) => Number::Finite(value as f64),
             Self::Real(value) if value.is_finite() => Number::Finite(value),
-            Self::Real(_) => Number::Bad,
+            Self::Real(_) => Number::Invalid,
         }
     }
 
     /// Returns whether the cell is a non-finite number, such as the result of an invalid mapping expression.
-    pub fn is_bad(self) -> bool {
+    pub fn is_invalid(self) -> bool {
         matches!(self, Self::Real(value) if !value.is_finite())
     }
 
     /// Returns whether the cell is usable as a person identifier. NaN and floats that may have been rounded are not.
-    fn identifies(self) -> bool {
+    fn is_valid_identifier(self) -> bool {
         /// An f64 represents every integer up to this value exactly.
         const EXACT: f64 = 9_007_199_254_740_992.0;
         match self {

@@ -7,7 +7,7 @@ use super::batch::Batch;
 use super::row::Row;
 use super::zone::Zone;
 use crate::error::DataError;
-use crate::source::format::csv::{CsvForm, QuoteEvidence};
+use crate::source::format::csv::{CsvDialect, QuoteEvidence};
 
 /// A table that is read once, from the first row to the last.
 pub trait Table {
@@ -36,13 +36,13 @@ pub trait Table {
     }
 
     /// Returns the table that this adapter wraps. The default metadata methods delegate to it.
-    fn below(&self) -> Option<&dyn Table> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         None
     }
 
     /// Returns all column names in order, or `None` if the format has no fixed columns (JSON lines).
     fn names(&self) -> Option<Vec<String>> {
-        self.below()?.names()
+        self.wrapped()?.names()
     }
 
     /// Reads the next row of a table without fixed columns, and calls `found` with each column name and text. Returns
@@ -59,17 +59,17 @@ pub trait Table {
 
     /// Returns whether the format distinguishes texts from numbers. If so, the texts `1E2` and `007` are not numbers.
     fn has_typed_texts(&self) -> bool {
-        self.below().is_some_and(Table::has_typed_texts)
+        self.wrapped().is_some_and(Table::has_typed_texts)
     }
 
     /// Returns the time zone to which timestamps with a UTC offset are converted.
     fn zone(&self) -> Zone {
-        self.below().map(Table::zone).unwrap_or_default()
+        self.wrapped().map(Table::zone).unwrap_or_default()
     }
 
     /// Returns the observations made while reading, for the local data report.
     fn notes(&self) -> Notes {
-        self.below().map(Table::notes).unwrap_or_default()
+        self.wrapped().map(Table::notes).unwrap_or_default()
     }
 }
 
@@ -77,7 +77,7 @@ pub trait Table {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notes {
     /// The dialect of a CSV file, as detected so far.
-    pub form: Option<CsvForm>,
+    pub form: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
     /// The count and first line of CSV rows whose multi-line cells the dialect's rule cannot distinguish from other
@@ -92,7 +92,7 @@ pub struct Notes {
     /// Number of rows that the mapping's filter dropped.
     pub filtered: u64,
     /// Cells whose code is in no code table, per mapped column.
-    pub unmapped: Vec<Unmapped>,
+    pub unmapped: Vec<UnmappedCodes>,
 }
 
 /// Properties of a file's structure that its rows can influence. A registration stores them or asks for a setting, so that
@@ -113,7 +113,7 @@ pub struct Structure {
 
 /// Codes of one column that its code table does not list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unmapped {
+pub struct UnmappedCodes {
     /// The column, as the job calls it.
     pub column: String,
     /// Number of cells with an unlisted code.

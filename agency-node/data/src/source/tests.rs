@@ -133,7 +133,11 @@ fn seen(data: &Dataset) -> (Vec<u32>, Vec<f32>, Vec<Vec<u32>>) {
 }
 
 fn load(path: &Path) -> Result<Dataset, DataError> {
-    Dataset::read_table(open(path, Reading::of(path))?.as_mut(), &spec(), &Assets::none())
+    Dataset::read_table(
+        open(path, ReadOptions::from_path(path))?.as_mut(),
+        &spec(),
+        &Assets::none(),
+    )
 }
 
 fn in_every_format(records: &[Record]) -> Vec<Dataset> {
@@ -256,7 +260,7 @@ fn columns_of_parquet_are_found_by_path_and_named_where_they_are_missing() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.parquet");
     parquet(&path, &[(1, None, None, None, 1)]);
-    let reading = Reading::of(&path);
+    let reading = ReadOptions::from_path(&path);
     let select = |columns: &[&str]| {
         let columns: Vec<String> = columns.iter().map(|c| (*c).to_owned()).collect();
         open(&path, reading.clone()).unwrap().select(&columns)
@@ -275,7 +279,7 @@ fn what_is_often_taken_for_a_table_is_named() {
     let json = dir.path().join("t.txt");
     std::fs::write(&json, "{\"a\": 1}\n").unwrap();
     for (path, words) in [(&*json, "--format jsonl"), (dir.path(), "--format texts")] {
-        let error = open(path, Reading::of(path)).err().unwrap().to_string();
+        let error = open(path, ReadOptions::from_path(path)).err().unwrap().to_string();
         assert!(error.contains(words), "{error}");
     }
 }
@@ -290,7 +294,7 @@ fn lists_are_no_cells() {
     let file = File::create(&path).unwrap();
     SerializedFileWriter::new(file, schema, Default::default()).unwrap().close().unwrap();
     for column in ["l.list.element", "raw"] {
-        let mut table = open(&path, Reading::of(&path)).unwrap();
+        let mut table = open(&path, ReadOptions::from_path(&path)).unwrap();
         let error = table.select(&[column.to_owned()]).unwrap_err();
         assert!(matches!(&error, DataError::ColumnType { .. }), "{error}");
     }
@@ -331,6 +335,6 @@ fn other_separators_and_formats_by_name() {
         ("a", Format::Csv),
         ("a.tsv", Format::Csv),
     ] {
-        assert_eq!(Format::of(Path::new(name)), format);
+        assert_eq!(Format::from_path(Path::new(name)), format);
     }
 }

@@ -3,22 +3,22 @@
 use std::path::Path;
 
 use super::signature::{COMPOUND_FILE, StatisticalFormat, first_line, foreign_format};
-use super::{CsvForm, CsvTable, Format, JsonLines, Part, Reading, Table};
+use super::{CsvDialect, CsvTable, Format, JsonLines, Part, ReadOptions, Table};
 use crate::error::DataError;
-use crate::source::format::container::{Container, Unpacked, unpacked};
+use crate::source::format::container::{Container, Unpacked, open_unpacked};
 use crate::source::format::fixed_width::FixedWidthTable;
 use crate::source::format::workbook::{WorkbookTable, default_sheet};
 
 /// Opens delimited text, JSON lines or fixed-width text, each possibly compressed, or a workbook.
-pub(super) fn open(path: &Path, reading: &Reading) -> Result<Box<dyn Table>, DataError> {
+pub(super) fn open(path: &Path, reading: &ReadOptions) -> Result<Box<dyn Table>, DataError> {
     let container = Container::detect(path)?;
     if container == Container::Workbook {
         return Ok(Box::new(WorkbookTable::open(path, reading)?));
     }
-    let Unpacked { start, bytes, member } = unpacked(path, &reading.part)?;
+    let Unpacked { start, bytes, member } = open_unpacked(path, &reading.part)?;
     // CSV is the default for any name, so in that case the member's name is a better indicator than the archive's.
     let format = match member {
-        Some(member) if reading.format == Format::Csv => Format::of(Path::new(&member)),
+        Some(member) if reading.format == Format::Csv => Format::from_path(Path::new(&member)),
         _ => reading.format,
     };
     let refusal = |problem: &str| Err(DataError::Unsupported(problem.to_owned()));
@@ -50,16 +50,19 @@ pub(super) fn open(path: &Path, reading: &Reading) -> Result<Box<dyn Table>, Dat
              HTML or XML, open it in Excel and save it as .xlsx",
         ),
         (Format::Jsonl, _) => Ok(Box::new(
-            JsonLines::written(bytes, reading.encoding).fixed_encoding(reading.stored_encoding),
+            JsonLines::with_encoding(bytes, reading.encoding)
+                .fixed_encoding(reading.stored_encoding),
         )),
         (Format::Fixed, _) => match reading.part.layout.clone() {
             Some(layout) => Ok(Box::new(FixedWidthTable::new(bytes, layout, reading))),
             None => refusal("fixed-width text needs a layout: name its file with --layout"),
         },
         _ => {
-            let form =
-                CsvForm { above: reading.part.lines_above.or(reading.csv.above), ..reading.csv };
-            let table = CsvTable::written(bytes, form, reading.encoding)?;
+            let form = CsvDialect {
+                lines_above: reading.part.lines_above.or(reading.csv.lines_above),
+                ..reading.csv
+            };
+            let table = CsvTable::with_dialect(bytes, form, reading.encoding)?;
             Ok(Box::new(table.keeping_blank_rows(reading.keeps_blank_rows)))
         }
     }
@@ -71,14 +74,14 @@ pub(super) fn open(path: &Path, reading: &Reading) -> Result<Box<dyn Table>, Dat
 ///
 /// # Errors
 /// If the file cannot be opened, or has several tables.
-pub fn detected_part(path: &Path, reading: &Reading) -> Result<String, DataError> {
+pub fn detected_part(path: &Path, reading: &ReadOptions) -> Result<String, DataError> {
     if !path.is_file() || reading.format == Format::Parquet {
         return Ok(String::new());
     }
     let (key, name) = match Container::detect(path)? {
         Container::Workbook if reading.part.sheet.is_none() => ("sheet", default_sheet(path)?),
         Container::Zip if reading.part.member.is_none() => {
-            ("member", unpacked(path, &reading.part)?.member.unwrap_or_default())
+            ("member", open_unpacked(path, &reading.part)?.member.unwrap_or_default())
         }
         _ => return Ok(String::new()),
     };
@@ -95,7 +98,8 @@ pub(super) fn misnamed_parquet(path: &Path, error: DataError) -> DataError {
             "it is an archive, and Parquet files are not read inside one: unpack it".to_owned()
         }
         _ => {
-            let start = unpacked(path, &Part::default()).map(|file| file.start).unwrap_or_default();
+            let start =
+                open_unpacked(path, &Part::default()).map(|file| file.start).unwrap_or_default();
             let Some(format) = StatisticalFormat::from_signature(&start) else { return error };
             format.refusal(path, None)
         }

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use tributary_value::calendar::{DAY, Moment, time_of_day};
+use tributary_value::calendar::{Moment, SECONDS_PER_DAY, parse_time_of_day};
 use tributary_value::matching::is_missing;
 use tz::TimeZone;
 
@@ -43,7 +43,7 @@ impl Zone {
     }
 
     /// Converts an instant to local time, both in seconds since 1970-01-01T00:00:00.
-    pub(crate) fn wall(&self, instant: i64) -> i64 {
+    pub(crate) fn local_seconds(&self, instant: i64) -> i64 {
         let local = self.0.as_ref().and_then(|zone| zone.find_local_time_type(instant).ok());
         instant.saturating_add(local.map_or(0, |local| i64::from(local.ut_offset())))
     }
@@ -52,17 +52,17 @@ impl Zone {
     /// UTC.
     pub(crate) fn offsets(&self, instants: Range<i64>) -> Vec<(i64, i64)> {
         let Some(zone) = &self.0 else { return Vec::new() };
-        let offset = |instant: i64| self.wall(instant) - instant;
+        let offset = |instant: i64| self.local_seconds(instant) - instant;
         // After the listed transitions a yearly rule applies, whose transitions are more than a day apart.
         let listed = TimeZone::as_ref(zone)
             .transitions()
             .iter()
             .map(tz::timezone::Transition::unix_leap_time);
-        let days = instants.clone().step_by(DAY as usize).chain([instants.end - 1]);
-        let mut looks: Vec<i64> = listed.filter(|at| instants.contains(at)).chain(days).collect();
-        looks.sort_unstable();
+        let days = instants.clone().step_by(SECONDS_PER_DAY as usize).chain([instants.end - 1]);
+        let mut probes: Vec<i64> = listed.filter(|at| instants.contains(at)).chain(days).collect();
+        probes.sort_unstable();
         let mut offsets = vec![(instants.start, offset(instants.start))];
-        for (before, now) in looks.iter().zip(looks.iter().skip(1)) {
+        for (before, now) in probes.iter().zip(probes.iter().skip(1)) {
             let ahead = offset(*now);
             if offsets.last().is_some_and(|(_, last)| *last != ahead) {
                 offsets.push((first_where(*before..*now, |at| offset(at) == ahead), ahead));
@@ -72,40 +72,40 @@ impl Zone {
     }
 
     /// Returns an upper bound on the magnitude of the UTC offset, in seconds.
-    pub(crate) fn farthest(&self) -> i64 {
+    pub(crate) fn max_offset(&self) -> i64 {
         // No named zone has ever had an offset of a whole day.
-        self.0.as_ref().map_or(0, |_| self.wall(0).abs().max(DAY))
+        self.0.as_ref().map_or(0, |_| self.local_seconds(0).abs().max(SECONDS_PER_DAY))
     }
 
     /// Converts a timestamp with a UTC offset (in seconds) to this zone. Without an offset or a time, it is unchanged.
-    pub(crate) fn told(&self, moment: Moment, offset: Option<i32>) -> Moment {
+    pub(crate) fn to_local(&self, moment: Moment, offset: Option<i32>) -> Moment {
         let (Some(seconds), Some(offset)) = (moment.seconds, offset) else { return moment };
-        let instant = moment.days * DAY + i64::from(seconds) - i64::from(offset);
-        Moment::of_seconds(self.wall(instant))
+        let instant = moment.days * SECONDS_PER_DAY + i64::from(seconds) - i64::from(offset);
+        Moment::from_seconds(self.local_seconds(instant))
     }
 
     /// Parses a cell of a date column, and converts it to this zone if it has a UTC offset.
-    pub(crate) fn moment(&self, text: &[u8]) -> Option<Moment> {
-        let (moment, offset) = Moment::parse_dated(std::str::from_utf8(text).ok()?)?;
-        Some(self.told(moment, offset))
+    pub(crate) fn parse_moment(&self, text: &[u8]) -> Option<Moment> {
+        let (moment, offset) = Moment::parse_date_with_offset(std::str::from_utf8(text).ok()?)?;
+        Some(self.to_local(moment, offset))
     }
 
     /// Parses a date, a timestamp, or a bare time of day, which is placed on 1970-01-01.
-    pub(crate) fn moment_or_time(&self, text: &[u8]) -> Option<Moment> {
-        let time = || time_of_day(std::str::from_utf8(text).ok()?);
-        self.moment(text).or_else(|| time().map(Moment::of_seconds))
+    pub(crate) fn parse_moment_or_time(&self, text: &[u8]) -> Option<Moment> {
+        let time = || parse_time_of_day(std::str::from_utf8(text).ok()?);
+        self.parse_moment(text).or_else(|| time().map(Moment::from_seconds))
     }
 
     /// Reads a cell as a date or timestamp, in local seconds since 1970-01-01T00:00:00.
-    pub fn day(&self, cell: Cell<'_>) -> Number {
+    pub fn cell_seconds(&self, cell: Cell<'_>) -> Number {
         let mut scratch = Vec::new();
         let text = cell.text(&mut scratch);
-        match self.moment(text) {
-            Some(Moment { days, seconds }) if !cell.is_bad() => {
-                Number::Finite((days * DAY) as f64 + f64::from(seconds.unwrap_or(0)))
+        match self.parse_moment(text) {
+            Some(Moment { days, seconds }) if !cell.is_invalid() => {
+                Number::Finite((days * SECONDS_PER_DAY) as f64 + f64::from(seconds.unwrap_or(0)))
             }
-            _ if text.is_empty() || (is_missing(text) && !cell.is_bad()) => Number::Missing,
-            _ => Number::Bad,
+            _ if text.is_empty() || (is_missing(text) && !cell.is_invalid()) => Number::Missing,
+            _ => Number::Invalid,
         }
     }
 
@@ -120,7 +120,7 @@ impl Zone {
         }
         let (moment, offset) = Moment::parse_instant(std::str::from_utf8(text).ok()?)?;
         let is_instant = moment.seconds.is_some() && offset.is_some();
-        is_instant.then(|| self.told(moment, offset).to_string())
+        is_instant.then(|| self.to_local(moment, offset).to_string())
     }
 }
 

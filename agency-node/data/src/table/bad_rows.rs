@@ -12,21 +12,21 @@ use tributary_job::spec::DataSpec;
 
 use crate::error::{ConversationError, DataError};
 use crate::source::{Defect, Row};
-use crate::table::classes::expected;
+use crate::table::classes::describe_expected_label;
 
 /// The treatment of unusable rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub(crate) enum ReadMode {
     /// The first unusable row is an error.
     Strict,
     /// Unusable rows are skipped.
     Tolerant,
 }
 
-impl Reading {
+impl ReadMode {
     /// Returns the final result for a table of which `kept` rows were kept. Strict mode rejects an empty or oversized
     /// table.
-    pub(crate) fn end(
+    pub(crate) fn finish(
         self,
         kept: usize,
         limit: usize,
@@ -61,9 +61,9 @@ pub(crate) enum RowProblem {
 
 impl RowProblem {
     /// Returns the problem that makes the whole row unreadable, if any.
-    pub(crate) fn of(row: &Row) -> Option<Self> {
+    pub(crate) fn from_row(row: &Row) -> Option<Self> {
         let defect = row.defect().map(Self::Defect);
-        defect.or_else(|| (!row.is_text()).then_some(Self::NotUtf8))
+        defect.or_else(|| (!row.is_utf8()).then_some(Self::NotUtf8))
     }
 
     /// Whether no cell of the row can be read.
@@ -73,22 +73,25 @@ impl RowProblem {
 
     /// Converts the problem to an error that names the line.
     pub(crate) fn error(self, line: u64, spec: &DataSpec) -> DataError {
-        let of = |column: &Option<String>| column.clone().unwrap_or_default();
+        let name_of = |column: &Option<String>| column.clone().unwrap_or_default();
         match self {
-            Self::Defect(defect) => DataError::of_defect(defect, line),
-            Self::NotUtf8 => DataError::of_foreign_text(line),
+            Self::Defect(defect) => DataError::from_defect(defect, line),
+            Self::NotUtf8 => DataError::not_utf8(line),
             Self::UnknownLabel => {
-                let (column, problem) = (spec.label.column.clone(), expected(&spec.label));
+                let (column, problem) =
+                    (spec.label.column.clone(), describe_expected_label(&spec.label));
                 DataError::Label { line, column, problem }
             }
-            Self::MissingPersonId => DataError::Person { line, column: of(&spec.person_column) },
+            Self::MissingPersonId => {
+                DataError::Person { line, column: name_of(&spec.person_column) }
+            }
             Self::NoDuration { is_no_date: true } => {
-                DataError::Date { line, column: of(&spec.label.duration) }
+                DataError::Date { line, column: name_of(&spec.label.duration) }
             }
             Self::NoDuration { is_no_date: false } => {
-                DataError::Duration { line, column: of(&spec.label.duration) }
+                DataError::Duration { line, column: name_of(&spec.label.duration) }
             }
-            Self::NoExposure => DataError::Exposure { line, column: of(&spec.label.exposure) },
+            Self::NoExposure => DataError::Exposure { line, column: name_of(&spec.label.exposure) },
             Self::Conversation(problem) => DataError::Conversation { line, problem },
         }
     }
@@ -181,8 +184,9 @@ impl fmt::Display for Skipped {
             (self.beyond_person, "rows beyond the per-person limit"),
             (self.bad_numbers, "cells that are not numbers"),
         ];
-        let there = counts.iter().filter(|(count, _)| *count > 0);
-        let mut words: Vec<String> = there.map(|(count, what)| format!("{count} {what}")).collect();
+        let nonzero = counts.iter().filter(|(count, _)| *count > 0);
+        let mut words: Vec<String> =
+            nonzero.map(|(count, what)| format!("{count} {what}")).collect();
         if self.beyond_cap {
             words.push("all rows beyond the record limit".to_owned());
         }

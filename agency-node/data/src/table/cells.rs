@@ -2,7 +2,7 @@
 
 /// The typed values of a validated row.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Cells {
+pub(crate) struct TypedRow {
     /// The class index; for a binary label, 1 is positive and 0 negative. It is 0 if there is no label or the label is
     /// numeric.
     pub label: u32,

@@ -14,7 +14,7 @@ pub(crate) struct Classes {
 
 impl Classes {
     /// Builds the lookup from a label specification.
-    pub(crate) fn of(label: &LabelSpec) -> Self {
+    pub(crate) fn from_spec(label: &LabelSpec) -> Self {
         let (values, others): (Vec<(u32, &str)>, _) = match &label.values {
             // The positive value wins if the two differ only in white space.
             LabelValues::Binary { positive, negative } => {
@@ -42,7 +42,7 @@ impl Classes {
 }
 
 /// Describes the allowed label values, for an error message.
-pub(crate) fn expected(label: &LabelSpec) -> String {
+pub(crate) fn describe_expected_label(label: &LabelSpec) -> String {
     match &label.values {
         LabelValues::Binary { positive, negative: Some(negative) } => {
             format!("neither {positive:?} nor {negative:?}")
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn a_label_without_a_negative_value_takes_every_other_one() {
         let mut label = LabelSpec::binary("y", "ill", "healthy");
-        let find = |label: &LabelSpec, text: &str| Classes::of(label).find(text.as_bytes());
+        let find = |label: &LabelSpec, text: &str| Classes::from_spec(label).find(text.as_bytes());
         assert_eq!((find(&label, "ILL"), find(&label, "well")), (Some(1), None));
         label.values = LabelValues::Binary { positive: "ill".into(), negative: None };
         assert_eq!((find(&label, "ill"), find(&label, "well")), (Some(1), Some(0)));

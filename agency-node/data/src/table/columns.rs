@@ -5,13 +5,13 @@
 use tributary_job::spec::{DataSpec, FeatureSpec, Scale};
 
 use crate::error::DataError;
-use crate::source::names::want;
+use crate::source::names::push_column;
 use crate::source::{Number, Row, Table};
-use crate::table::amount::{Amount, Scaled};
 use crate::table::bad_rows::RowProblem;
-use crate::table::cells::{BadNumbers, Cells};
+use crate::table::cells::{BadNumbers, TypedRow};
 use crate::table::classes::Classes;
 use crate::table::groups::GroupColumns;
+use crate::table::numeric_label::{NumericLabel, ScaledLabel};
 use tributary_value::matching::{ValueIndex, is_missing};
 
 /// A specification's columns in one table.
@@ -21,20 +21,20 @@ pub(crate) struct Columns<'a> {
     label: Option<usize>,
     classes: Classes,
     /// Set if the label is a number or count.
-    amount: Option<Amount>,
+    numeric_label: Option<NumericLabel>,
     person: Option<usize>,
     duration: Option<usize>,
-    numerics: Vec<Numbers>,
-    plain: Vec<Numbers>,
+    numerics: Vec<NumericColumn>,
+    plain: Vec<NumericColumn>,
     categories: Vec<(usize, ValueIndex)>,
     groups: GroupColumns<'a>,
 }
 
 /// Maximum valid duration, equal to the largest allowed end of an interval.
-const LONGEST: f64 = 1e30;
+const MAX_DURATION: f64 = 1e30;
 
 /// A column of numbers.
-struct Numbers {
+struct NumericColumn {
     name: String,
     /// The column's position in a row.
     at: usize,
@@ -50,34 +50,35 @@ impl<'a> Columns<'a> {
     /// [`DataError::Bounds`], or as [`Table::select`].
     pub(crate) fn resolve(table: &mut dyn Table, spec: &'a DataSpec) -> Result<Self, DataError> {
         let mut wanted = Vec::new();
-        let label = spec.has_label().then(|| want(&mut wanted, &spec.label.column));
-        let person = spec.person_column.as_ref().map(|column| want(&mut wanted, column));
+        let label = spec.has_label().then(|| push_column(&mut wanted, &spec.label.column));
+        let person = spec.person_column.as_ref().map(|column| push_column(&mut wanted, column));
         let (mut numerics, mut plain, mut categories) = (Vec::new(), Vec::new(), Vec::new());
         for (number, feature) in (0..).zip(&spec.features) {
             for column in feature.columns() {
-                let (at, name) = (want(&mut wanted, &column), column.into_owned());
+                let (at, name) = (push_column(&mut wanted, &column), column.into_owned());
                 if let FeatureSpec::Category { values, .. } = feature {
                     let values = (0..).zip(values.iter().map(String::as_str));
                     categories.push((at, ValueIndex::new(values)));
                     continue;
                 }
-                let Some(scale) = Scale::of(feature) else {
+                let Some(scale) = Scale::from_feature(feature) else {
                     return Err(DataError::Bounds { column: name });
                 };
                 let cells = if feature.is_standardised() { &mut numerics } else { &mut plain };
-                cells.push(Numbers { name, at, feature: number, scale });
+                cells.push(NumericColumn { name, at, feature: number, scale });
             }
         }
-        let duration = spec.label.duration.as_ref().map(|column| want(&mut wanted, column));
-        let exposure = spec.label.exposure.as_ref().map(|column| want(&mut wanted, column));
-        let (classes, amount) = (Classes::of(&spec.label), Amount::of(&spec.label, exposure));
-        let groups = GroupColumns::of(&spec.groups, &mut wanted);
+        let duration = spec.label.duration.as_ref().map(|column| push_column(&mut wanted, column));
+        let exposure = spec.label.exposure.as_ref().map(|column| push_column(&mut wanted, column));
+        let (classes, numeric_label) =
+            (Classes::from_spec(&spec.label), NumericLabel::from_spec(&spec.label, exposure));
+        let groups = GroupColumns::new(&spec.groups, &mut wanted);
         table.select(&wanted)?;
         Ok(Self {
             spec,
             label,
             classes,
-            amount,
+            numeric_label,
             person,
             duration,
             numerics,
@@ -91,14 +92,17 @@ impl<'a> Columns<'a> {
     ///
     /// # Errors
     /// The reason why the row is unusable.
-    pub(crate) fn fill(&self, row: &Row, out: &mut Cells) -> Result<BadNumbers<'_>, RowProblem> {
-        if let Some(problem) = RowProblem::of(row) {
+    pub(crate) fn fill(&self, row: &Row, out: &mut TypedRow) -> Result<BadNumbers<'_>, RowProblem> {
+        if let Some(problem) = RowProblem::from_row(row) {
             return Err(problem);
         }
         let mut scratch = Vec::new();
-        let amount = self.amount.zip(self.label).map(|(amount, at)| amount.read(row, at));
-        let amount = amount.transpose()?;
-        out.label = match self.label.filter(|_| amount.is_none()) {
+        let numeric_label = self
+            .numeric_label
+            .zip(self.label)
+            .map(|(numeric_label, at)| numeric_label.read(row, at));
+        let numeric_label = numeric_label.transpose()?;
+        out.label = match self.label.filter(|_| numeric_label.is_none()) {
             None => 0,
             Some(at) => {
                 let class = self.classes.find(row.cell(at).text(&mut scratch));
@@ -108,57 +112,62 @@ impl<'a> Columns<'a> {
         out.duration = 0.0;
         if let Some(at) = self.duration {
             match row.number(at) {
-                Number::Finite(value) if (0.0..=LONGEST).contains(&value) => {
+                Number::Finite(value) if (0.0..=MAX_DURATION).contains(&value) => {
                     // Adding 0 turns -0 into 0, because the sign later encodes censoring: see `Dataset::label`.
                     out.duration = value as f32 + 0.0;
                 }
-                _ => return Err(RowProblem::NoDuration { is_no_date: row.is_no_date(at) }),
+                _ => return Err(RowProblem::NoDuration { is_no_date: row.is_invalid_date(at) }),
             }
         }
         out.person.clear();
         if let Some(at) = self.person {
             // Two people with the same identifier would be bounded as one privacy unit.
-            if !row.identifies(at) {
+            if !row.is_valid_identifier(at) {
                 return Err(RowProblem::MissingPersonId);
             }
             out.person.extend_from_slice(row.cell(at).text(&mut scratch));
         }
         let (clamped, mut bad) = (&mut out.clamped, BadNumbers::default());
         clamped.clear();
-        let mut number = |numbers: &Numbers, column| match row.number(numbers.at) {
+        let mut number = |numbers: &NumericColumn, column| match row.number(numbers.at) {
             Number::Missing => None,
             Number::Finite(value) => {
-                if !numbers.scale.holds(value) {
+                if !numbers.scale.contains(value) {
                     clamped.push(numbers.feature);
                 }
                 Some(numbers.scale.apply(value))
             }
-            Number::Bad => {
+            Number::Invalid => {
                 bad.count += 1;
-                bad.first = bad.first.or_else(|| Some((column, row.is_no_date(numbers.at))));
+                bad.first = bad.first.or_else(|| Some((column, row.is_invalid_date(numbers.at))));
                 None
             }
         };
         out.numerics.clear();
-        out.numerics.extend(self.numerics.iter().map(|of| number(of, of.name.as_str())));
-        if let Some(Scaled { own, exposure, .. }) = amount {
+        out.numerics
+            .extend(self.numerics.iter().map(|numeric| number(numeric, numeric.name.as_str())));
+        if let Some(ScaledLabel { scaled_label: own, exposure, .. }) = numeric_label {
             out.numerics.extend([Some(own), exposure].into_iter().filter(Option::is_some));
         }
         out.plain.clear();
-        out.plain.extend(self.plain.iter().map(|of| number(of, of.name.as_str()).unwrap_or(0.0)));
+        out.plain.extend(
+            self.plain.iter().map(|numeric| number(numeric, numeric.name.as_str()).unwrap_or(0.0)),
+        );
         out.categories.clear();
         out.unlisted.clear();
         for (number, (at, listed)) in (0..).zip(&self.categories) {
             // An empty cell is missing even where a specification lists the empty value.
             let text = row.cell(*at).text(&mut scratch);
             let index = if text.is_empty() { None } else { listed.find(text) };
-            if index.is_none() && !text.is_empty() && (!is_missing(text) || row.cell(*at).is_bad())
+            if index.is_none()
+                && !text.is_empty()
+                && (!is_missing(text) || row.cell(*at).is_invalid())
             {
                 out.unlisted.push(number);
             }
             out.categories.push(index);
         }
-        if amount.is_some_and(|amount| amount.is_clamped) {
+        if numeric_label.is_some_and(|numeric_label| numeric_label.is_clamped) {
             // The label's index follows those of the features.
             out.clamped.push(self.spec.features.len() as u32);
         }

@@ -4,7 +4,7 @@
 
 use tributary_job::spec::GroupSpec;
 
-use crate::source::names::want_once;
+use crate::source::names::push_unique_column;
 use crate::source::{Number, Row};
 use tributary_value::matching::ValueIndex;
 
@@ -21,10 +21,10 @@ pub(crate) struct GroupColumn<'a> {
 
 impl<'a> GroupColumns<'a> {
     /// Resolves a job's sensitive attributes, appending their columns to `wanted`.
-    pub(crate) fn of(groups: &'a [GroupSpec], wanted: &mut Vec<String>) -> Self {
+    pub(crate) fn new(groups: &'a [GroupSpec], wanted: &mut Vec<String>) -> Self {
         let column = |spec: &'a GroupSpec| {
             // A column that is also a feature is read only once.
-            let at = want_once(wanted, &spec.column);
+            let at = push_unique_column(wanted, &spec.column);
             let values = (0..).zip(spec.values.iter().map(String::as_str));
             GroupColumn { spec, at, listed: ValueIndex::new(values) }
         };
@@ -48,11 +48,11 @@ impl GroupColumn<'_> {
         let other = self.spec.count() as u8;
         if self.spec.edges.is_empty() {
             let found = self.listed.find(row.cell(self.at).text(scratch));
-            return found.map_or(other, |place| place as u8);
+            return found.map_or(other, |index| index as u8);
         }
         match row.number(self.at) {
-            Number::Finite(number) => self.spec.of_number(number),
-            Number::Missing | Number::Bad => other,
+            Number::Finite(number) => self.spec.group_for_number(number),
+            Number::Missing | Number::Invalid => other,
         }
     }
 }

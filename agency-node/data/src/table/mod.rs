@@ -3,12 +3,12 @@
 //! This module is independent of file formats, models, statistics and storage. Its errors name lines and columns but
 //! never include a cell's value, because records must not appear even in the agency's own logs.
 
-pub(crate) mod amount;
 pub(crate) mod bad_rows;
 pub(crate) mod cells;
 pub(crate) mod classes;
 pub(crate) mod columns;
 pub(crate) mod groups;
+pub(crate) mod numeric_label;
 
 use std::fs::File;
 use std::path::Path;
@@ -17,8 +17,8 @@ use tributary_job::spec::DataSpec;
 
 use crate::error::DataError;
 use crate::source::{Row, Table};
-use crate::table::bad_rows::{Reading, Skipped};
-use crate::table::cells::Cells;
+use crate::table::bad_rows::{ReadMode, Skipped};
+use crate::table::cells::TypedRow;
 use crate::table::columns::Columns;
 
 /// Opens a table's file.
@@ -35,15 +35,15 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,
-    (reading, limit): (Reading, usize),
-    mut row: impl FnMut(&Cells) -> bool,
+    (reading, limit): (ReadMode, usize),
+    mut row: impl FnMut(&TypedRow) -> bool,
 ) -> Result<Skipped, DataError> {
     let columns = Columns::resolve(table, spec)?;
-    let (mut skipped, mut cells) = (Skipped::default(), Cells::default());
+    let (mut skipped, mut cells) = (Skipped::default(), TypedRow::default());
     let (mut found, mut rows) = (Row::default(), 0);
     while table.next(&mut found)? {
         let read = columns.fill(&found, &mut cells);
-        if reading == Reading::Strict
+        if reading == ReadMode::Strict
             && let Some(error) = columns.error(&found, &read)
         {
             return Err(error);
@@ -66,7 +66,7 @@ pub(crate) fn read_table(
             skipped.beyond_person += 1;
         }
     }
-    reading.end(rows, limit, skipped)
+    reading.finish(rows, limit, skipped)
 }
 
 #[cfg(test)]

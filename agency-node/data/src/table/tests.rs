@@ -3,15 +3,15 @@
 use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
 
 use super::*;
-use crate::source::{CsvForm, CsvTable};
+use crate::source::{CsvDialect, CsvTable};
 
-fn read(text: &[u8], spec: &DataSpec, mut row: impl FnMut(&Cells)) -> Result<(), DataError> {
-    let mut table = CsvTable::written(text, CsvForm::default(), None)?;
-    let keep = |cells: &Cells| {
+fn read(text: &[u8], spec: &DataSpec, mut row: impl FnMut(&TypedRow)) -> Result<(), DataError> {
+    let mut table = CsvTable::with_dialect(text, CsvDialect::default(), None)?;
+    let keep = |cells: &TypedRow| {
         row(cells);
         true
     };
-    read_table(&mut table, spec, (Reading::Strict, 1000), keep).map(drop)
+    read_table(&mut table, spec, (ReadMode::Strict, 1000), keep).map(drop)
 }
 
 fn spec() -> DataSpec {
@@ -28,7 +28,7 @@ fn spec() -> DataSpec {
     )
 }
 
-fn rows(text: &str) -> Result<Vec<Cells>, DataError> {
+fn rows(text: &str) -> Result<Vec<TypedRow>, DataError> {
     let mut out = Vec::new();
     read(text.as_bytes(), &spec(), |cells| out.push(cells.clone()))?;
     Ok(out)
@@ -56,7 +56,10 @@ fn every_bad_table_has_its_own_error() {
     assert!(matches!(error("\n\n"), DataError::Empty));
     assert!(matches!(error(head), DataError::Empty));
     let missing = error("Ages,work,gain,income\n1,Private,0,>50K\n");
-    assert!(missing.to_string().ends_with("no column \"age\"; did you mean \"Ages\"?"), "{missing}");
+    assert!(
+        missing.to_string().ends_with("no column \"age\"; did you mean \"Ages\"?"),
+        "{missing}"
+    );
     let twice = error("age,age,work,gain,income\n1,1,Private,0,>50K\n");
     assert!(matches!(twice, DataError::AmbiguousColumn { .. }));
     let ragged = error(&format!("{head}1,Private,0,>50K\n1,Private,0\n"));

@@ -5,10 +5,10 @@ use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
 
 use super::*;
 use crate::Dataset;
-use crate::source::{CsvForm, CsvTable};
+use crate::source::{CsvDialect, CsvTable};
 
 fn csv(text: &[u8]) -> CsvTable<&[u8]> {
-    CsvTable::written(text, CsvForm::default(), None).unwrap()
+    CsvTable::with_dialect(text, CsvDialect::default(), None).unwrap()
 }
 
 fn spec() -> DataSpec {
@@ -21,10 +21,10 @@ fn spec() -> DataSpec {
     )
 }
 
-fn rows(text: &[u8], limit: usize) -> Result<(Vec<Cells>, Skipped), DataError> {
+fn rows(text: &[u8], limit: usize) -> Result<(Vec<TypedRow>, Skipped), DataError> {
     let mut out = Vec::new();
-    let mut table = CsvTable::written(text, CsvForm::default(), None)?;
-    let skipped = read_table(&mut table, &spec(), (Reading::Tolerant, limit), |cells| {
+    let mut table = CsvTable::with_dialect(text, CsvDialect::default(), None)?;
+    let skipped = read_table(&mut table, &spec(), (ReadMode::Tolerant, limit), |cells| {
         out.push(cells.clone());
         true
     })?;
@@ -81,8 +81,8 @@ fn rows_of_nobody_and_beyond_a_person_are_counted_and_do_not_reach_the_cap() {
     let expected =
         Skipped { missing_person_ids: 1, beyond_person: 2, not_utf8: 1, ..Skipped::default() };
     assert_eq!(skipped, expected);
-    let first = |cells: &Cells| cells.numerics[0] == Some(1.0);
-    let columns = read_table(&mut csv(text), &spec, (Reading::Tolerant, 3), first).unwrap();
+    let first = |cells: &TypedRow| cells.numerics[0] == Some(1.0);
+    let columns = read_table(&mut csv(text), &spec, (ReadMode::Tolerant, 3), first).unwrap();
     assert!(!columns.beyond_cap, "rows that are not kept do not count");
 }
 
@@ -134,11 +134,11 @@ proptest! {
         }
         let mut strict = Vec::new();
         let mut table = csv(text.as_bytes());
-        let push = |cells: &Cells| {
+        let push = |cells: &TypedRow| {
             strict.push(cells.clone());
             true
         };
-        read_table(&mut table, &spec(), (Reading::Strict, 1000), push).unwrap();
+        read_table(&mut table, &spec(), (ReadMode::Strict, 1000), push).unwrap();
         let (tolerant, skipped) = rows(text.as_bytes(), 1000).unwrap();
         prop_assert_eq!(tolerant, strict);
         prop_assert!(!skipped.any());

@@ -9,7 +9,7 @@ mod writers;
 
 use tributary_data::DataError;
 use tributary_data::mapping::Mapping;
-use tributary_data::source::{self, CsvForm, Layout, Row};
+use tributary_data::source::{self, CsvDialect, Layout, Row};
 
 use self::writers::{gzip, workbook, zip};
 
@@ -18,15 +18,15 @@ fn read(name: &str, content: &[u8], mapping: &str) -> Result<String, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);
     std::fs::write(&path, content).unwrap();
-    let mut reading = Mapping::parse(mapping).map_err(|e| e.to_string())?.reading(&path);
-    reading.csv = CsvForm::default();
+    let mut reading = Mapping::parse(mapping).map_err(|e| e.to_string())?.read_options(&path);
+    reading.csv = CsvDialect::default();
     let lines = || -> Result<String, DataError> {
         let mut table = source::open(&path, reading)?;
         let names = table.names().unwrap_or_else(|| vec!["a".to_owned()]);
         table.select(&names)?;
         let (mut row, mut lines) = (Row::default(), vec![names.join(",")]);
         while table.next(&mut row)? {
-            DataError::of_row(&row).map_or(Ok(()), Err)?;
+            DataError::from_row(&row).map_or(Ok(()), Err)?;
             let cell =
                 |at| String::from_utf8_lossy(row.cell(at).text(&mut Vec::new())).into_owned();
             lines.push((0..row.len()).map(cell).collect::<Vec<_>>().join(","));
@@ -99,7 +99,7 @@ fn a_later_export_is_read_where_the_registered_one_was() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(name);
         std::fs::write(&path, first).unwrap();
-        let stored = source::detected_part(&path, &source::Reading::of(&path)).unwrap();
+        let stored = source::detected_part(&path, &source::ReadOptions::from_path(&path)).unwrap();
         assert_eq!(read(name, &grown, &stored).unwrap(), "a|1");
         assert_refused(read(name, &renamed, &stored), "has no ");
     }

@@ -96,7 +96,7 @@ impl Vectors {
     fn read(path: &Path, mapping: &str) -> Result<Self, String> {
         let records = Records::new(path.to_owned(), Source::File, Some(mapping))?;
         let rng = &mut ChaCha20Rng::from_seed([1; 32]);
-        let counted = records.count(&question(), &[], Grid::finest(1 << 60), rng);
+        let counted = records.compute_sums(&question(), &[], Grid::finest(1 << 60), rng);
         let question = counted.map_err(|e| e.to_string())?.sums;
         let (data, _) =
             records.load(&training_data(), &Assets::none()).map_err(|e| e.to_string())?;

@@ -13,8 +13,8 @@ use std::path::Path;
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
-use tributary_data::mapping::{Mapped, Mapping};
-use tributary_data::query::count;
+use tributary_data::mapping::{MappedTable, Mapping};
+use tributary_data::query::compute_sums;
 use tributary_data::records::{Records, RegistrationError, Source};
 use tributary_data::source::{Row, Table as _, open};
 use tributary_job::Version;
@@ -75,11 +75,11 @@ enum Writer {
 struct Dice(ChaCha20Rng);
 
 impl Dice {
-    fn below(&mut self, most: usize) -> usize {
-        (self.0.next_u64() % most as u64) as usize
+    fn below(&mut self, limit: usize) -> usize {
+        (self.0.next_u64() % limit as u64) as usize
     }
 
-    fn of<T: Copy>(&mut self, all: &[T]) -> T {
+    fn choose<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())]
     }
 
@@ -89,8 +89,8 @@ impl Dice {
         for _ in 0..self.below(6) {
             text += match self.below(16) {
                 0..4 if breaks => "\n",
-                0 => self.of(&PIECES),
-                _ => self.of(&["ok", " well", " 6", " and, so", " said \"no\""]),
+                0 => self.choose(&PIECES),
+                _ => self.choose(&["ok", " well", " 6", " and, so", " said \"no\""]),
             };
         }
         text
@@ -98,8 +98,8 @@ impl Dice {
 
     /// Returns an adversarial line.
     fn line(&mut self) -> String {
-        let separator = self.of(&[",", ";", "\t", "\""]);
-        let cells: Vec<&str> = (0..2 + self.below(9)).map(|_| self.of(&PIECES)).collect();
+        let separator = self.choose(&[",", ";", "\t", "\""]);
+        let cells: Vec<&str> = (0..2 + self.below(9)).map(|_| self.choose(&PIECES)).collect();
         cells.join(if self.below(2) == 0 { "" } else { separator }) + "\n"
     }
 }
@@ -120,8 +120,8 @@ impl Table {
         // The columns that the query reads; all others are texts.
         let (port, number) = (dice.below(width), dice.below(width));
         let number = if number == port { (port + 1) % width } else { number };
-        let delimiter = dice.of(&[",", ";", "\t"]);
-        let end = dice.of(&["\n", "\r\n"]);
+        let delimiter = dice.choose(&[",", ";", "\t"]);
+        let end = dice.choose(&["\n", "\r\n"]);
         let name = |at| match at {
             at if at == port => "port".to_owned(),
             at if at == number => "x".to_owned(),
@@ -131,8 +131,8 @@ impl Table {
         let mut row = || {
             let cells: Vec<String> = (0..width)
                 .map(|at| match at {
-                    at if at == port => dice.of(&["a", "b", "c", ""]).to_owned(),
-                    at if at == number => dice.of(&["0", "4", "8"]).to_owned(),
+                    at if at == port => dice.choose(&["a", "b", "c", ""]).to_owned(),
+                    at if at == number => dice.choose(&["0", "4", "8"]).to_owned(),
                     _ => dice.text(breaks),
                 })
                 .collect();
@@ -144,7 +144,7 @@ impl Table {
                 }
                 _ => {
                     let cells: Vec<String> =
-                        cells.iter().map(|cell| written(cell, writer, delimiter)).collect();
+                        cells.iter().map(|cell| format_cell(cell, writer, delimiter)).collect();
                     cells.join(delimiter) + end
                 }
             }
@@ -171,7 +171,7 @@ impl Table {
 }
 
 /// Formats a cell in the writer's style.
-fn written(cell: &str, writer: Writer, delimiter: &str) -> String {
+fn format_cell(cell: &str, writer: Writer, delimiter: &str) -> String {
     let needs = cell.contains(['"', '\n', '\r']) || cell.contains(delimiter);
     match writer {
         Writer::Careless if cell.contains('\n') => format!("\"{}\"", cell.replace('"', "")),
@@ -227,9 +227,9 @@ fn register_as_proposed(path: &Path) -> Option<Mapping> {
 
 /// Returns the sums in grid steps of 1/4. All values of these tables lie on that grid.
 fn sums(path: &Path, mapping: &Mapping, spec: &QuerySpec) -> Vec<i64> {
-    let mut table = Mapped::new(open(path, mapping.reading(path)).unwrap(), mapping);
+    let mut table = MappedTable::new(open(path, mapping.read_options(path)).unwrap(), mapping);
     let rng = &mut ChaCha20Rng::from_seed([1; 32]);
-    count(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().sums
+    compute_sums(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().sums
 }
 
 /// Returns the squared distance between two vectors, in units of the sensitivity.
@@ -266,14 +266,14 @@ fn outcome(writer: Writer, breaks: bool) -> Outcome {
             assert_eq!(counted, 4 * 30, "{writer:?}, seed {seed}: all rows count");
         }
         all.registered += 1;
-        let most = spec.norm_squared(Version::NEWEST);
+        let limit = spec.norm_squared(Version::NEWEST);
         for time in 0..LINES {
             let line = if time == 0 { table.other.clone() } else { dice.line() };
             let at = dice.below(table.rows.len() + 1);
             table.write(folder.path(), Some((&line, at)));
             let moved = distance(&before, &sums(&path, &mapping, &spec));
             assert!(
-                moved <= most,
+                moved <= limit,
                 "{writer:?}, seed {seed}: {line:?} behind row {at} moves {moved}"
             );
             all.moved = all.moved.max(moved);
@@ -305,7 +305,7 @@ fn a_line_more_moves_the_sums_by_one_row_at_most() {
 
 /// Returns the number of rows that a query would count.
 fn rows(path: &Path, mapping: &Mapping) -> u64 {
-    let mut table = Mapped::new(open(path, mapping.reading(path)).unwrap(), mapping);
+    let mut table = MappedTable::new(open(path, mapping.read_options(path)).unwrap(), mapping);
     table.select(&["label".to_owned()]).unwrap();
     let (mut row, mut rows) = (Row::default(), 0);
     while table.next(&mut row).unwrap() {

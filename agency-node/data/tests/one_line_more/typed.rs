@@ -72,7 +72,7 @@ fn ports(rows: i64) -> Cells {
 }
 
 /// Returns the squared change of the sums between two states of a table, and asserts that all rows count in the first.
-fn moved(path: &Path, own: &str, spec: &QuerySpec, write: impl Fn(bool)) -> u64 {
+fn distance_moved(path: &Path, own: &str, spec: &QuerySpec, write: impl Fn(bool)) -> u64 {
     write(false);
     let mapping = register(path, own).unwrap();
     let before = sums(path, &mapping, spec);
@@ -96,7 +96,7 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     let norm = question().norm_squared(Version::NEWEST);
     // A nonexistent date, and one with day and month swapped. Only a declared pattern can read 03/04/2024.
     for (mark, odd) in [("/", "31/02/2024"), ("/", "12/31/2024"), ("-", "unknown")] {
-        let far = moved(path, &months(mark), &question(), |more| {
+        let far = distance_moved(path, &months(mark), &question(), |more| {
             let texts =
                 (0..ROWS).map(|row| day(row).0.map(|number| format!("{number:02}")).join(mark));
             let seen = match more {
@@ -109,7 +109,7 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     }
     // A code among numbers, also in a file with decimal commas.
     for comma in [false, true] {
-        let far = moved(path, "", &question(), |more| {
+        let far = distance_moved(path, "", &question(), |more| {
             let number = |row: i64| (row % 17) as f64 / 2.0;
             let text = |row| match comma {
                 true => number(row).to_string().replace('.', ","),
@@ -138,7 +138,7 @@ fn nor_does_it_where_the_file_has_no_types() {
     let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };
     for file in ["t.csv", "t.jsonl"] {
         let path = &folder.path().join(file);
-        let far = moved(path, &months("/"), &question(), |more| {
+        let far = distance_moved(path, &months("/"), &question(), |more| {
             let line = |seen: &str, port: &str| match file {
                 "t.csv" => format!("{seen},{port}\n"),
                 _ => format!("{{\"seen\": \"{seen}\", \"port\": \"{port}\"}}\n"),
@@ -152,7 +152,7 @@ fn nor_does_it_where_the_file_has_no_types() {
         assert!(far <= norm, "{file}: {far}");
     }
     let path = &folder.path().join("n.csv");
-    let far = moved(path, "", &question(), |more| {
+    let far = distance_moved(path, "", &question(), |more| {
         let number = |row: i64| ((row % 17) as f64 / 2.0).to_string();
         let x = |row| if more { number(row).replace('.', ",") } else { number(row) };
         let rows: String = (0..ROWS).map(|row| format!("{};{}\n", x(row), port(row))).collect();
@@ -193,7 +193,7 @@ fn a_missing_number_changes_no_other() {
             };
             // The row may also be removed, which turns the other values into integers.
             for goes in [false, true] {
-                let far = moved(path, own, &question(), |more| write(more != goes));
+                let far = distance_moved(path, own, &question(), |more| write(more != goes));
                 assert!(far <= norm, "{mark:?}, {dose}, {zero}, {own}, {goes}: {far}");
             }
         }
@@ -214,7 +214,7 @@ fn a_time_or_a_word_among_days_changes_no_other() {
         let own = format!("[columns.x]\nexpr = \"{own}\"\n");
         for odd in ["2024-03-05 10:30:00", "unknown"] {
             let path = &folder.path().join("t.csv");
-            let far = moved(path, &own, &question(), |more| {
+            let far = distance_moved(path, &own, &question(), |more| {
                 let time = if more { " 00:00:00" } else { "" };
                 let line = |row| format!("{}{time},{}\n", iso(row), port(row));
                 let rows: String = (0..ROWS).map(line).collect();
@@ -224,7 +224,7 @@ fn a_time_or_a_word_among_days_changes_no_other() {
             assert!(far <= norm, "{own}, {odd}: {far}");
         }
         let path = &folder.path().join("t.parquet");
-        let far = moved(path, &own, &question(), |more| {
+        let far = distance_moved(path, &own, &question(), |more| {
             let texts = (0..ROWS).map(|row| iso(row) + " 00:00:00");
             let seen = match more {
                 false => Cells::Moment((0..ROWS).map(|row| day(row).1).collect()),
@@ -244,7 +244,7 @@ fn a_row_that_is_nobody_s_takes_no_person_out() {
     let person = Person { column: "who".into(), records: 1 };
     let spec = QuerySpec { person: Some(person), ..question() };
     let who = |row: i64| 100_000_000_000_000_000 + row * 1_000_003;
-    let far = moved(path, "", &spec, |more| {
+    let far = distance_moved(path, "", &spec, |more| {
         let (rows, all) = (0..ROWS, ROWS + i64::from(more));
         let who = match more {
             false => Cells::Whole(rows.map(who).collect()),
@@ -256,7 +256,7 @@ fn a_row_that_is_nobody_s_takes_no_person_out() {
     });
     assert!(far <= spec.norm_squared(Version::NEWEST), "{far}");
     let path = &folder.path().join("t.jsonl");
-    let far = moved(path, "", &spec, |more| {
+    let far = distance_moved(path, "", &spec, |more| {
         let who = |row| if more { format!("{:.1}", who(row) as f64) } else { who(row).to_string() };
         let line = |who: &str, row: i64| {
             format!("{{\"who\": {who}, \"port\": \"a\", \"x\": {}}}\n", row % 9)
@@ -289,7 +289,7 @@ fn a_row_of_one_file_makes_no_folder_unreadable() {
         ),
     ] {
         let columns = std::cell::RefCell::new(columns);
-        let far = moved(folder.path(), "", &question(), |more| {
+        let far = distance_moved(folder.path(), "", &question(), |more| {
             fs::create_dir_all(folder.path()).unwrap();
             write(&other("1.parquet"), &[("port", ports(ROWS)), ("x", x(ROWS)), ("code", x(ROWS))]);
             if !more {
@@ -317,7 +317,7 @@ fn nor_does_a_file_that_lacks_a_column() {
     // The new file comes before the others and after them.
     for name in ["0.parquet", "9.parquet"] {
         let other = folder.path().join(name);
-        let far = moved(folder.path(), "", &question(), |more| {
+        let far = distance_moved(folder.path(), "", &question(), |more| {
             for file in ["1.parquet", "2.parquet"] {
                 write(&folder.path().join(file), &[("port", ports(ROWS)), ("x", x(ROWS))]);
             }

@@ -6,9 +6,9 @@
 //! this node's messages to the operator. They never contain a cell value, a table's exact count, a private key or a
 //! passphrase.
 
+mod descriptions;
 pub mod event;
 mod proof;
-mod sentences;
 
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ pub use proof::PasskeyProof;
 pub const NOT_RECORDED: &str = "not recorded";
 
 /// A substring of every line that names a dataset version: the common prefix of those event kinds.
-pub const ABOUT_DATASETS: &str = "\"dataset-";
+pub const DATASET_EVENT_MARKER: &str = "\"dataset-";
 
 /// Summary of a verified audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Checked {
+pub struct VerifiedAuditLog {
     /// The head of the log.
     pub head: Head,
     /// Number of entries that report the loss of earlier entries.
@@ -64,25 +64,25 @@ pub enum AuditError {
 ///
 /// # Errors
 /// Fails at the first modified, missing or reordered entry, or if the log is truncated.
-pub fn check(
+pub fn verify_log(
     lines: &[String],
     key: &VerifyingKey,
-    kept: Option<&Head>,
-) -> Result<Checked, AuditError> {
-    check_after(Checked::default(), lines, key, kept)
+    expected_head: Option<&Head>,
+) -> Result<VerifiedAuditLog, AuditError> {
+    verify_log_after(VerifiedAuditLog::default(), lines, key, expected_head)
 }
 
-/// Like [`check`], for the lines that follow those verified `before`. `expected_head` must be among the new lines.
+/// Like [`verify_log`], for the lines that follow those verified `before`. `expected_head` must be among the new lines.
 ///
 /// # Errors
-/// As [`check`].
-pub fn check_after(
-    before: Checked,
+/// As [`verify_log`].
+pub fn verify_log_after(
+    before: VerifiedAuditLog,
     lines: &[String],
     key: &VerifyingKey,
-    kept: Option<&Head>,
-) -> Result<Checked, AuditError> {
-    let (mut gaps, mut bad, mut found) = (before.gaps, None, false);
+    expected_head: Option<&Head>,
+) -> Result<VerifiedAuditLog, AuditError> {
+    let (mut gaps, mut first_error, mut found) = (before.gaps, None, false);
     let text = lines.join("\n");
     let head =
         tributary_ledger::verify_lines_after(before.head, text.as_bytes(), &key.0, |entry| {
@@ -92,20 +92,22 @@ pub fn check_after(
                 kind if kind == entry.kind => proof::check(&event),
                 kind => Err(format!("an entry of kind {} has content of kind {kind}", entry.kind)),
             });
-            if let (Err(problem), None) = (is_event, &bad) {
-                bad = Some(AuditError::Entry { line: entry.sequence + 1, problem });
+            if let (Err(problem), None) = (is_event, &first_error) {
+                first_error = Some(AuditError::Entry { line: entry.sequence + 1, problem });
             }
-            found |= kept.is_some_and(|kept| is_head(entry, kept));
+            found |= expected_head.is_some_and(|expected_head| is_head(entry, expected_head));
         })?;
-    if let Some(bad) = bad {
-        return Err(bad);
+    if let Some(first_error) = first_error {
+        return Err(first_error);
     }
-    match kept {
-        Some(kept) if !found && *kept != Head::default() => Err(AuditError::Head {
-            kept: format!("{}:{}", kept.length, kept.hash),
-            found: head.length,
-        }),
-        _ => Ok(Checked { head, gaps }),
+    match expected_head {
+        Some(expected_head) if !found && *expected_head != Head::default() => {
+            Err(AuditError::Head {
+                kept: format!("{}:{}", expected_head.length, expected_head.hash),
+                found: head.length,
+            })
+        }
+        _ => Ok(VerifiedAuditLog { head, gaps }),
     }
 }
 

@@ -88,7 +88,11 @@ mod tests {
             };
             let (body, at) = (event.to_body().unwrap(), "2026-01-01T00:00:00Z");
             let entry = Chain::new().append(at, &event.kind(), body, |bytes| node.sign(bytes));
-            crate::audit::check(&[entry.unwrap().to_line().unwrap()], &node.verifying_key(), None)
+            crate::audit::verify_log(
+                &[entry.unwrap().to_line().unwrap()],
+                &node.verifying_key(),
+                None,
+            )
         };
         verify("j", &jane, &jane.passkey).unwrap();
         let other = Authenticator::new(ORIGIN);

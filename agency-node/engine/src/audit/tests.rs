@@ -3,7 +3,7 @@
 use tributary_ledger::{Chain, Head};
 use tributary_secagg::Identity;
 
-use super::{AuditError, Event, check, event};
+use super::{AuditError, Event, event, verify_log};
 
 fn record(n: u32, key: &Identity) -> (Vec<String>, Head) {
     let mut chain = Chain::new();
@@ -28,28 +28,28 @@ fn changed_missing_reordered_cut_and_foreign_entries_are_found() {
     let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
     let (lines, head) = record(6, &key);
     let public = key.verifying_key();
-    let whole = check(&lines, &public, Some(&head)).unwrap();
+    let whole = verify_log(&lines, &public, Some(&head)).unwrap();
     assert_eq!((whole.head.clone(), whole.gaps), (head.clone(), 0));
     for at in 0..lines.len() {
         let mut changed = lines.clone();
         changed[at] = changed[at].replace("\"b\"", "\"c\"");
-        assert!(check(&changed, &public, Some(&head)).is_err(), "changed at {at}");
+        assert!(verify_log(&changed, &public, Some(&head)).is_err(), "changed at {at}");
         let mut missing = lines.clone();
         missing.remove(at);
-        assert!(check(&missing, &public, Some(&head)).is_err(), "missing at {at}");
+        assert!(verify_log(&missing, &public, Some(&head)).is_err(), "missing at {at}");
         let mut moved = lines.clone();
         moved.swap(at, (at + 1) % lines.len());
-        assert!(check(&moved, &public, Some(&head)).is_err(), "moved at {at}");
+        assert!(verify_log(&moved, &public, Some(&head)).is_err(), "moved at {at}");
         let cut = &lines[..at];
-        let error = check(cut, &public, Some(&head)).unwrap_err();
+        let error = verify_log(cut, &public, Some(&head)).unwrap_err();
         assert!(matches!(error, AuditError::Head { .. }), "{error}");
     }
     // A log that was forged from the start with another key.
     let (forged, _) = record(6, &other);
-    assert!(check(&forged, &public, None).is_err());
+    assert!(verify_log(&forged, &public, None).is_err());
     // A longer log still contains the head.
     let (longer, _) = record(8, &key);
-    check(&longer, &public, Some(&head)).unwrap();
+    verify_log(&longer, &public, Some(&head)).unwrap();
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn an_entry_that_chains_and_is_no_event_is_refused() {
     let sign = |bytes: &[u8]| key.sign(bytes);
     let body = serde_json::json!({ "event": "job-ended", "job": "x", "outcome": "y" });
     let entry = chain.append("2026-01-01T00:00:00Z", "enrolled", body, sign).unwrap();
-    let error = check(&[entry.to_line().unwrap()], &key.verifying_key(), None).unwrap_err();
+    let error = verify_log(&[entry.to_line().unwrap()], &key.verifying_key(), None).unwrap_err();
     assert!(error.to_string().contains("has content of kind job-ended"), "{error}");
 }
 
@@ -96,6 +96,6 @@ fn a_gap_is_counted() {
     let sign = |bytes: &[u8]| key.sign(bytes);
     let body = event.to_body().unwrap();
     let entry = chain.append("2026-01-01T00:00:00Z", event::GAP, body, sign).unwrap();
-    let checked = check(&[entry.to_line().unwrap()], &key.verifying_key(), None).unwrap();
+    let checked = verify_log(&[entry.to_line().unwrap()], &key.verifying_key(), None).unwrap();
     assert_eq!(checked.gaps, 1);
 }

@@ -27,7 +27,7 @@ pub enum ApprovalError {
     },
     /// The approval is for another job, study, project, agency or dataset.
     #[error("the approval is for {what} {approved}, not for {expected}")]
-    OtherSubject {
+    SubjectMismatch {
         /// The field that differs.
         what: &'static str,
         /// The value in the approval.

@@ -1,21 +1,21 @@
 //! The agency's consent: data stewards, their approvals and other decisions, and the pinned keys of other agencies.
 //!
-//! [`judge`](judge::judge) checks a job against this state and the policy at the offer, before every round and before
-//! every charge. The caller supplies the decisions and the time, so this module uses no database or clock. An approval
-//! is trusted because a registered steward signed it, not because it is stored.
+//! [`judge`](judge::judge_job) checks a job against this state and the policy at the offer, before every round and
+//! before every charge. The caller supplies the decisions and the time, so this module uses no database or clock. An
+//! approval is trusted because a registered steward signed it, not because it is stored.
 
-mod agreed;
+mod approval_set;
 pub mod brief;
+pub mod columns;
 mod error;
 pub mod judge;
 pub mod passkey;
 pub mod pins;
 pub mod projects;
-mod reader;
 pub mod requester;
+mod review;
 pub mod statement;
 pub mod studies;
-pub mod unseen;
 mod validity;
 
 use std::collections::BTreeMap;
@@ -24,15 +24,15 @@ use serde::{Deserialize, Serialize};
 use tributary_job::catalogue::Study;
 use tributary_secagg::VerifyingKey;
 
-pub use agreed::Given;
+pub use approval_set::ApprovalSummary;
+pub use columns::DerivedColumns;
 use error::MAX_NAME;
 pub use error::{ApprovalError, InvalidFingerprint, InvalidName, UnreadableCard, VersionError};
-pub use judge::{Case, Grounds, Verdict, judge};
+pub use judge::{ApprovalBasis, JobCase, Verdict, judge_job};
 pub use passkey::Passkey;
 pub use requester::Requester;
 pub use statement::{Approval, SignedApproval};
-pub use studies::{Standing, StudyCase, standing};
-pub use unseen::MadeColumns;
+pub use studies::{StudyCase, StudyStatus, study_status};
 pub use validity::{ANY_VERSION, SHOW_HINT};
 
 /// Maximum number of pending job requests, and separately of studies, so that an aggregator cannot fill the disk with
@@ -62,7 +62,7 @@ pub struct Consent {
     /// Fingerprints of other agencies' signing keys, by agency.
     pub peers: BTreeMap<String, String>,
     /// The columns that each dataset's mapping derives, by dataset.
-    pub made: BTreeMap<String, MadeColumns>,
+    pub derived_columns: BTreeMap<String, DerivedColumns>,
 }
 
 /// A decision about one job or one study.
@@ -153,7 +153,7 @@ impl Consent {
     }
 
     /// The public key in hex by which a steward's approval is verified.
-    fn key_of(&self, steward: &str, signed: &SignedApproval) -> Option<String> {
+    fn steward_key(&self, steward: &str, signed: &SignedApproval) -> Option<String> {
         match signed.passkey {
             None => self.stewards.get(steward).map(VerifyingKey::to_string),
             Some(_) => self.passkeys.get(steward).map(|passkey| passkey.public_key.clone()),
@@ -166,7 +166,7 @@ impl Consent {
     }
 
     /// Removes a study and all decisions about it.
-    pub fn forget(&mut self, hash: &str) {
+    pub fn forget_study(&mut self, hash: &str) {
         self.studies.remove(hash);
         self.decisions.remove(hash);
         self.refusals.remove(hash);
@@ -179,7 +179,7 @@ impl Consent {
     }
 
     /// Describes a study's latest refusal if it has no later approval left, or if the study has ended.
-    pub fn refused(&self, hash: &str) -> Option<String> {
+    pub fn effective_refusal(&self, hash: &str) -> Option<String> {
         let is_approved = self.approvals_of(hash).next().is_some();
         self.refusal(hash).filter(|_| !is_approved || self.has_ended(hash))
     }
@@ -266,7 +266,7 @@ pub struct PeerRow {
     /// Fingerprint of its signing key.
     pub fingerprint: String,
     /// The origin of the pin: `operator`, or `first use in job HASH`.
-    pub how: String,
+    pub origin: String,
     /// Time of pinning, in RFC 3339 format.
     pub added: String,
 }

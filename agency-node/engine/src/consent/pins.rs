@@ -12,7 +12,7 @@ use crate::policy::RosterTrust;
 
 /// The pin status of one roster member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Pin {
+pub enum PinStatus {
     /// The member is this agency.
     Own,
     /// Its key is the pinned one.
@@ -20,7 +20,7 @@ pub enum Pin {
     /// Nothing is pinned for it.
     Unknown,
     /// Another key is pinned for it.
-    Other {
+    Mismatch {
         /// The pinned fingerprint.
         pinned: String,
     },
@@ -52,14 +52,14 @@ pub fn fingerprint_of(entry: &RosterEntry) -> String {
 }
 
 /// Returns the pin status of a roster member.
-pub fn pin_of(consent: &Consent, own: &str, entry: &RosterEntry) -> Pin {
+pub fn pin_status(consent: &Consent, own: &str, entry: &RosterEntry) -> PinStatus {
     if entry.agency == own {
-        return Pin::Own;
+        return PinStatus::Own;
     }
     match consent.peers.get(&entry.agency) {
-        None => Pin::Unknown,
-        Some(pinned) if *pinned == fingerprint_of(entry) => Pin::Pinned,
-        Some(pinned) => Pin::Other { pinned: pinned.clone() },
+        None => PinStatus::Unknown,
+        Some(pinned) if *pinned == fingerprint_of(entry) => PinStatus::Pinned,
+        Some(pinned) => PinStatus::Mismatch { pinned: pinned.clone() },
     }
 }
 
@@ -67,7 +67,7 @@ pub fn pin_of(consent: &Consent, own: &str, entry: &RosterEntry) -> Pin {
 ///
 /// # Errors
 /// Lists the members that are unknown or whose key differs from the pinned one.
-pub fn check(
+pub fn check_roster(
     trust: RosterTrust,
     consent: &Consent,
     own: &str,
@@ -76,13 +76,14 @@ pub fn check(
     let (mut problems, mut new) = (Vec::new(), Vec::new());
     for entry in &manifest.roster {
         let (agency, fingerprint) = (entry.agency.clone(), fingerprint_of(entry));
-        match (pin_of(consent, own, entry), trust) {
-            (Pin::Own | Pin::Pinned, _) | (Pin::Unknown, RosterTrust::Aggregator) => {}
-            (Pin::Unknown, RosterTrust::FirstUse) => new.push(NewPin { agency, fingerprint }),
-            (Pin::Unknown, RosterTrust::Pinned) => {
+        match (pin_status(consent, own, entry), trust) {
+            (PinStatus::Own | PinStatus::Pinned, _)
+            | (PinStatus::Unknown, RosterTrust::Aggregator) => {}
+            (PinStatus::Unknown, RosterTrust::FirstUse) => new.push(NewPin { agency, fingerprint }),
+            (PinStatus::Unknown, RosterTrust::Pinned) => {
                 problems.push(format!("{agency} with {fingerprint}, for which no key is pinned"));
             }
-            (Pin::Other { pinned }, _) => {
+            (PinStatus::Mismatch { pinned }, _) => {
                 problems.push(format!("{agency} with {fingerprint}, but {pinned} is pinned"));
             }
         }

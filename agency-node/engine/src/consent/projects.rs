@@ -8,13 +8,13 @@ use tributary_job::catalogue::Study;
 
 use super::Consent;
 use super::error::VersionError;
-use super::judge::{Case, Verdict};
-use super::studies::{Standing, StudyCase, standing};
-use crate::book::project_key;
+use super::judge::{JobCase, Verdict};
+use super::studies::{StudyCase, StudyStatus, study_status};
+use crate::budget_ledger::project_key;
 use crate::policy;
 
 /// The agency, dataset and time for which membership is checked.
-struct Here<'a> {
+struct MembershipContext<'a> {
     agency: &'a str,
     dataset: &'a str,
     now: Option<OffsetDateTime>,
@@ -27,37 +27,38 @@ pub fn charters<'a>(
     project: &str,
     dataset: &str,
 ) -> Vec<(&'a String, &'a Study)> {
-    let is_it = |(_, study): &(&String, &Study)| {
-        study.charter_of() == Some(project) && study.dataset == dataset
+    let is_charter = |(_, study): &(&String, &Study)| {
+        study.charter_project() == Some(project) && study.dataset == dataset
     };
-    consent.studies.iter().filter(is_it).collect()
+    consent.studies.iter().filter(is_charter).collect()
 }
 
 /// Checks a job against the project that it names.
 ///
 /// # Errors
 /// Returns the verdict if the job may not run now, regardless of its own approvals.
-pub(super) fn admit(
+pub(super) fn check_job(
     policy: &policy::Approval,
     consent: &Consent,
-    case: &Case<'_>,
+    case: &JobCase<'_>,
 ) -> Result<(), Verdict> {
     let Some(project) = &case.spec.project else { return Ok(()) };
-    let Case { agency, now, dataset_version, spec, .. } = *case;
+    let JobCase { agency, now, dataset_version, spec, .. } = *case;
     let dataset = spec.dataset.as_str();
-    let outside = |why: String| Err(Verdict::Outside(format!("the job's project {project} {why}")));
-    let here = Here { agency, dataset, now, dataset_version };
-    let Some((charter, stands)) = membership(policy, consent, project, &here) else {
+    let outside =
+        |why: String| Err(Verdict::OutsideProject(format!("the job's project {project} {why}")));
+    let context = MembershipContext { agency, dataset, now, dataset_version };
+    let Some((charter, status)) = membership(policy, consent, project, &context) else {
         return outside(format!("is not known here with the dataset {dataset}, or ended long ago"));
     };
-    let waits = match stands {
-        Standing::Approved { .. } => None,
-        Standing::Waits(why) => Some(Verdict::Waits(format!("project {project}: {why}"))),
-        Standing::Unreadable { why, .. } => Some(Verdict::Unreadable(why)),
-        Standing::Refused(why) | Standing::Excluded(why) => {
+    let waits = match status {
+        StudyStatus::Approved { .. } => None,
+        StudyStatus::Pending(why) => Some(Verdict::Pending(format!("project {project}: {why}"))),
+        StudyStatus::Unreadable { why, .. } => Some(Verdict::Unreadable(why)),
+        StudyStatus::Refused(why) | StudyStatus::Excluded(why) => {
             return outside(format!("is not joined: {why}"));
         }
-        Standing::Over(why) => return outside(format!("is over: {why}")),
+        StudyStatus::Expired(why) => return outside(format!("is over: {why}")),
     };
     let is_out = |agency: &&String| !charter.agencies.contains(agency);
     if let Some(other) = spec.agencies.iter().find(is_out).filter(|_| !charter.agencies.is_empty())
@@ -68,7 +69,7 @@ pub(super) fn admit(
         let why = "has an epsilon limit, which a job without differential privacy cannot meet";
         return outside(why.to_owned());
     }
-    let committed = (case.of_study)(&project_key(project));
+    let committed = (case.study_epsilon)(&project_key(project));
     if let Some(committed) = committed.filter(|committed| *committed > charter.epsilon) {
         return outside(format!(
             "may spend epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
@@ -79,29 +80,29 @@ pub(super) fn admit(
 }
 
 /// Returns the status that a study's project, or its lack of one, imposes on it, or `None` if there is no restriction.
-pub(super) fn against(
+pub(super) fn study_restriction(
     policy: &policy::Approval,
     consent: &Consent,
     case: &StudyCase<'_>,
-) -> Option<Standing> {
+) -> Option<StudyStatus> {
     let StudyCase { agency, now, dataset_version, study, .. } = *case;
     let Some(project) = &study.project else {
         let why = "it names no project, and the policy requires one (`approval.project_required`)";
-        return policy.project_required.then(|| Standing::Refused(why.to_owned()));
+        return policy.project_required.then(|| StudyStatus::Refused(why.to_owned()));
     };
     if study.charter {
         return None;
     }
-    let here = Here { agency, dataset: &study.dataset, now, dataset_version };
-    let said = |why: &str| format!("its project {project}: {why}");
-    Some(match membership(policy, consent, project, &here).map(|(_, stands)| stands) {
-        Some(Standing::Approved { .. } | Standing::Unreadable { .. }) => return None,
+    let context = MembershipContext { agency, dataset: &study.dataset, now, dataset_version };
+    let describe = |why: &str| format!("its project {project}: {why}");
+    Some(match membership(policy, consent, project, &context).map(|(_, status)| status) {
+        Some(StudyStatus::Approved { .. } | StudyStatus::Unreadable { .. }) => return None,
         // The project's charter may still arrive.
-        None => Standing::Waits(said("the aggregator has not offered it")),
-        Some(Standing::Waits(why)) => Standing::Waits(said(&why)),
-        Some(Standing::Refused(why) | Standing::Excluded(why) | Standing::Over(why)) => {
-            Standing::Refused(said(&why))
-        }
+        None => StudyStatus::Pending(describe("the aggregator has not offered it")),
+        Some(StudyStatus::Pending(why)) => StudyStatus::Pending(describe(&why)),
+        Some(
+            StudyStatus::Refused(why) | StudyStatus::Excluded(why) | StudyStatus::Expired(why),
+        ) => StudyStatus::Refused(describe(&why)),
     })
 }
 
@@ -111,19 +112,19 @@ fn membership<'a>(
     policy: &policy::Approval,
     consent: &'a Consent,
     project: &str,
-    here: &Here<'_>,
-) -> Option<(&'a Study, Standing)> {
-    let Here { agency, dataset, now, dataset_version } = *here;
+    context: &MembershipContext<'_>,
+) -> Option<(&'a Study, StudyStatus)> {
+    let MembershipContext { agency, dataset, now, dataset_version } = *context;
     let all = charters(consent, project, dataset).into_iter().map(|(hash, study)| {
         let terms = &Ok(None);
         let case =
             StudyCase { agency, hash, study, terms, now, dataset_version, with_networks: false };
-        (study, standing(policy, consent, &case))
+        (study, study_status(policy, consent, &case))
     });
-    all.max_by_key(|(_, stands)| match stands {
-        Standing::Approved { .. } => 0,
-        Standing::Unreadable { .. } => 1,
-        Standing::Waits(_) => 2,
-        Standing::Refused(_) | Standing::Excluded(_) | Standing::Over(_) => 3,
+    all.max_by_key(|(_, status)| match status {
+        StudyStatus::Approved { .. } => 0,
+        StudyStatus::Unreadable { .. } => 1,
+        StudyStatus::Pending(_) => 2,
+        StudyStatus::Refused(_) | StudyStatus::Excluded(_) | StudyStatus::Expired(_) => 3,
     })
 }

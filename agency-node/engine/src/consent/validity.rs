@@ -17,11 +17,11 @@ pub const ANY_VERSION: &str = "any";
 pub const SHOW_HINT: &str = ": `agency-node study show ";
 
 /// Maximum time by which an approval may be dated in the future, to allow for clock skew.
-const SKEW: Duration = Duration::minutes(10);
+const MAX_CLOCK_SKEW: Duration = Duration::minutes(10);
 
 /// The reason why an approval currently authorises nothing, with a message for the operator.
 #[derive(Debug)]
-pub(super) enum Lapse {
+pub(super) enum ApprovalLapse {
     /// The approval is invalid, so a data steward has to decide.
     Void(String),
     /// The dataset cannot be read, so its version is unknown. The approval is otherwise valid.
@@ -33,7 +33,7 @@ pub(super) enum Lapse {
     },
 }
 
-impl From<ApprovalError> for Lapse {
+impl From<ApprovalError> for ApprovalLapse {
     fn from(error: ApprovalError) -> Self {
         let why = error.to_string();
         match error {
@@ -44,26 +44,26 @@ impl From<ApprovalError> for Lapse {
 }
 
 /// The job, study or project that an approval must match.
-pub(super) struct Subject<'a> {
+pub(super) struct ApprovalSubject<'a> {
     /// This agency.
     pub(super) agency: &'a str,
     /// The kind of subject.
-    pub(super) kind: Kind,
+    pub(super) kind: SubjectKind,
     /// Its hash, hex.
     pub(super) hash: &'a str,
     /// The dataset that it is about.
     pub(super) dataset: &'a str,
-    /// As [`Case::now`](super::Case::now).
+    /// As [`JobCase::now`](super::JobCase::now).
     pub(super) now: Option<OffsetDateTime>,
     /// Columns that the job reads and the dataset card hides. Empty for a study, which never covers such columns.
     pub(super) hidden: Vec<String>,
-    /// As [`Case::dataset_version`](super::Case::dataset_version).
+    /// As [`JobCase::dataset_version`](super::JobCase::dataset_version).
     pub(super) dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
 }
 
 /// The kinds of subject that can be approved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum SubjectKind {
     Job,
     /// A study, which may also be approved for every version of its dataset.
     Study,
@@ -71,8 +71,8 @@ pub(super) enum Kind {
     Project,
 }
 
-impl Kind {
-    fn word(self) -> &'static str {
+impl SubjectKind {
+    fn name(self) -> &'static str {
         match self {
             Self::Job => "job",
             Self::Study => "study",
@@ -81,29 +81,36 @@ impl Kind {
     }
 }
 
-impl Subject<'_> {
+impl ApprovalSubject<'_> {
     /// Returns whether any registered steward may decide about the subject.
     pub(super) fn has_stewards(&self, policy: &policy::Approval, consent: &Consent) -> bool {
         policy.stewards_of(self.dataset).any(|name| consent.is_registered(name))
     }
 
     /// Describes which stewards a subject without approvals is waiting for, and the next step.
-    pub(super) fn nobody_yet(&self, policy: &policy::Approval, consent: &Consent) -> String {
-        let may: Vec<_> = policy.stewards_of(self.dataset).collect();
+    pub(super) fn describe_awaited_stewards(
+        &self,
+        policy: &policy::Approval,
+        consent: &Consent,
+    ) -> String {
+        let entitled: Vec<_> = policy.stewards_of(self.dataset).collect();
         let registered = self.has_stewards(policy, consent);
         let short = self.hash.get(..12).unwrap_or(self.hash);
-        match (may.is_empty(), registered) {
+        match (entitled.is_empty(), registered) {
             (true, _) => format!(
                 "no data steward may approve jobs on {}: name one in the policy under approval.stewards",
                 self.dataset
             ),
             (_, false) => {
-                format!("none of {} is registered here: `agency-node steward add`", may.join(", "))
+                format!(
+                    "none of {} is registered here: `agency-node steward add`",
+                    entitled.join(", ")
+                )
             }
             (_, true) => {
                 let who = match policy.people {
-                    1 => may.join(" or "),
-                    people => format!("{people} of {}", may.join(", ")),
+                    1 => entitled.join(" or "),
+                    people => format!("{people} of {}", entitled.join(", ")),
                 };
                 format!("waits for {who}{SHOW_HINT}{short}`")
             }
@@ -120,14 +127,14 @@ impl Subject<'_> {
         consent: &Consent,
         signed: &SignedApproval,
     ) -> Result<(), ApprovalError> {
-        self.approved(policy, consent, signed).map(drop)
+        self.validate_approval(policy, consent, signed).map(drop)
     }
 
     /// Validates an approval and returns its statement.
     ///
     /// # Errors
     /// Returns the first check that fails.
-    pub(super) fn approved(
+    pub(super) fn validate_approval(
         &self,
         policy: &policy::Approval,
         consent: &Consent,
@@ -139,10 +146,10 @@ impl Subject<'_> {
             let (steward, dataset) = (steward.clone(), self.dataset.to_owned());
             return Err(ApprovalError::NotEntitled { steward, dataset });
         }
-        self.is_about(&approval)?;
-        self.is_in_time(policy, &approval)?;
-        self.has_seen_all(&approval)?;
-        if self.kind != Kind::Job && approval.dataset_version == ANY_VERSION {
+        self.check_subject(&approval)?;
+        self.check_validity_period(policy, &approval)?;
+        self.check_hidden_columns(&approval)?;
+        if self.kind != SubjectKind::Job && approval.dataset_version == ANY_VERSION {
             return Ok(approval);
         }
         let version =
@@ -155,7 +162,7 @@ impl Subject<'_> {
             return Err(ApprovalError::DatasetChanged {
                 dataset: self.dataset.to_owned(),
                 steward: steward.clone(),
-                what: self.kind.word(),
+                what: self.kind.name(),
                 approved: approval.dataset_version,
                 current: version,
             });
@@ -163,14 +170,14 @@ impl Subject<'_> {
         Ok(approval)
     }
 
-    fn is_about(&self, approval: &Approval) -> Result<(), ApprovalError> {
+    fn check_subject(&self, approval: &Approval) -> Result<(), ApprovalError> {
         let points = [
-            (self.kind.word(), approval.job.as_str(), self.hash),
+            (self.kind.name(), approval.job.as_str(), self.hash),
             ("agency", approval.agency.as_str(), self.agency),
             ("dataset", approval.dataset.as_str(), self.dataset),
         ];
         match points.into_iter().find(|(_, approved, here)| approved != here) {
-            Some((what, approved, here)) => Err(ApprovalError::OtherSubject {
+            Some((what, approved, here)) => Err(ApprovalError::SubjectMismatch {
                 what,
                 approved: approved.to_owned(),
                 expected: here.to_owned(),
@@ -179,7 +186,7 @@ impl Subject<'_> {
         }
     }
 
-    fn has_seen_all(&self, approval: &Approval) -> Result<(), ApprovalError> {
+    fn check_hidden_columns(&self, approval: &Approval) -> Result<(), ApprovalError> {
         let Some(seen) = &approval.hidden else { return Ok(()) };
         let new: Vec<String> =
             self.hidden.iter().filter(|name| !seen.contains(name)).cloned().collect();
@@ -189,12 +196,12 @@ impl Subject<'_> {
                 dataset: self.dataset.to_owned(),
                 columns: new,
                 steward: approval.steward.clone(),
-                what: self.kind.word(),
+                what: self.kind.name(),
             }),
         }
     }
 
-    fn is_in_time(
+    fn check_validity_period(
         &self,
         policy: &policy::Approval,
         approval: &Approval,
@@ -211,7 +218,7 @@ impl Subject<'_> {
                 expires: approval.expires.clone(),
             });
         }
-        if issued > now + SKEW {
+        if issued > now + MAX_CLOCK_SKEW {
             return Err(ApprovalError::FromFuture {
                 steward: steward(),
                 issued: approval.issued.clone(),

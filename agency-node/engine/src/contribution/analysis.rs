@@ -24,7 +24,7 @@ pub(crate) fn analysis_vector(
         return Err(ContributionError::MissingNoise);
     }
     let asked = spec.query.as_ref().and_then(|query| query.analysis_at(&spec.agencies));
-    let (analysis, context) = asked.ok_or(ContributionError::QuestionAsRound)?;
+    let (analysis, context) = asked.ok_or(ContributionError::QueryAsRound)?;
     let program = analysis.method().round(&context, &plan.published_sums(state));
     let (sensitivity, length) = operation.analysis_vector();
     let sum = Zeroizing::new(sum_units(program.as_ref(), table, length, sensitivity));

@@ -5,34 +5,38 @@ use tributary_dp::Unit;
 use tributary_job::fairness::Scores;
 use tributary_job::{Job, ModelState, Operation, OperationPlan, Plan};
 use tributary_training::Rows;
-use tributary_training::batch::GROUP;
+use tributary_training::batch::SUM_GROUP_ROWS;
 
 use super::repair::{Repair, is_positive};
-use super::{Contribution, ContributionError, RoundInput, Sum, comparing, explained, groups_of};
+use super::{
+    Contribution, ContributionError, LocalSum, RoundInput, attribution_model, group_sums,
+    unit_grouping,
+};
 
 pub(super) struct Attribution;
 
 impl Contribution for Attribution {
     /// Sums over the training records, into this agency's own coordinates.
-    fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
-        let (job, own) = at.job()?;
-        let scores = Scores::of(job, at.state).ok_or(ContributionError::MissingGapDirection)?;
-        let (model, released) = (explained(job.spec()), at.state.released());
-        let trained = at.sample()?;
-        comparing::sum(
-            at,
+    fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
+        let (job, roster_index) = input.job()?;
+        let scores =
+            Scores::from_job(job, input.state).ok_or(ContributionError::MissingGapDirection)?;
+        let (model, released) = (attribution_model(job.spec()), input.state.released());
+        let trained = input.sample()?;
+        group_sums::sum_units(
+            input,
             &trained,
-            |_, features| model.see(released, features),
+            |_, features| model.compute_last_layer(released, features),
             |record, out| {
-                let comparing::Record { groups, label, inputs, p, is_kept } = *record;
+                let group_sums::PredictedRecord { groups, label, inputs, p, is_kept } = *record;
                 if is_kept {
-                    scores.add(own, groups, label, inputs, p, out);
+                    scores.add(roster_index, groups, label, inputs, p, out);
                 }
             },
         )
     }
 
-    fn leaves(&self, _: &Plan, operation: &OperationPlan) -> String {
+    fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         let unit = if operation.unit == Unit::Person { "person" } else { "record" };
         format!(
             "if the model does not pass: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and anyone with \
@@ -45,7 +49,7 @@ impl Contribution for Attribution {
 }
 
 /// One record's influence on the gap.
-pub struct Scored {
+pub struct RecordInfluence {
     /// The record's row index.
     pub row: u32,
     /// Its [`Scores::score`].
@@ -58,20 +62,22 @@ pub struct Scored {
 ///
 /// # Errors
 /// Fails if the job has had no direction round, or the table does not match the job.
-pub fn scores_of_each(
+pub fn score_records(
     job: &Job,
     state: &ModelState,
     data: &Dataset,
-) -> Result<Vec<Scored>, ContributionError> {
-    let scores = Scores::of(job, state).ok_or(ContributionError::MissingGapDirection)?;
-    let planned =
-        job.plan().of(Operation::Attribution).ok_or(ContributionError::MissingGapDirection)?;
+) -> Result<Vec<RecordInfluence>, ContributionError> {
+    let scores = Scores::from_job(job, state).ok_or(ContributionError::MissingGapDirection)?;
+    let planned = job
+        .plan()
+        .for_operation(Operation::Attribution)
+        .ok_or(ContributionError::MissingGapDirection)?;
     let (spec, version, holdout) = (job.spec(), planned.version, planned.holdout);
-    let (model, repair) = (explained(spec), Repair::of(spec));
+    let (model, repair) = (attribution_model(spec), Repair::from_spec(spec));
     let is_trained_on = |row: &u32| !data.is_held_out_in(version, *row, holdout);
     let trained: Vec<u32> = (0..data.len() as u32).filter(is_trained_on).collect();
     let mut parts = vec![1.0; data.len()];
-    if let Some(units) = groups_of(planned, data)? {
+    if let Some(units) = unit_grouping(planned, data)? {
         for rows in (0..units.len() as u32).map(|unit| units.rows_of(unit)) {
             for row in rows {
                 parts[*row as usize] = 1.0 / rows.len() as f64;
@@ -79,15 +85,15 @@ pub fn scores_of_each(
         }
     }
     let (mut found, mut features) = (Vec::with_capacity(trained.len()), Vec::new());
-    for rows in trained.chunks(GROUP) {
+    for rows in trained.chunks(SUM_GROUP_ROWS) {
         data.features(rows, &state.normalisation, &mut features);
         let features = Rows::new(&features, data.input_width())?;
-        let seen = model.see(state.released(), features)?;
+        let seen = model.compute_last_layer(state.released(), features)?;
         for (i, (row, p)) in rows.iter().zip(&seen.probabilities).enumerate() {
             let score = scores.score(seen.inputs_of(i), f64::from(*p), is_positive(data, *row));
             let part = parts.get(*row as usize).copied().unwrap_or(1.0);
-            let share = part * repair.map_or(1.0, |repair| repair.share(data, *row));
-            found.push(Scored { row: *row, score, share });
+            let share = part * repair.map_or(1.0, |repair| repair.keep_probability(data, *row));
+            found.push(RecordInfluence { row: *row, score, share });
         }
     }
     Ok(found)

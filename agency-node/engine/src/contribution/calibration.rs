@@ -8,40 +8,40 @@ use tributary_job::Job;
 use tributary_job::calibration::{Calibration, Statistic};
 use tributary_training::scoring::calibration::CalibrationRound;
 
-use super::gradients::Group;
+use super::gradients::UnitChunk;
 use super::padding::{ComputedRows, missing_rows};
-use super::{ContributionError, RoundInput, Sum};
+use super::{ContributionError, LocalSum, RoundInput};
 
 /// The sum over a sample's units, padded with zeros to the length of a training vector.
 pub(super) fn sum(
-    at: &mut RoundInput<'_>,
+    input: &mut RoundInput<'_>,
     (job, calibration, statistic): (&Job, &Calibration, Statistic),
-    (groups, drawn): (&[Group], ComputedRows),
-) -> Result<Sum, ContributionError> {
-    let RoundInput { operation, data, state, round, .. } = *at;
+    (groups, drawn): (&[UnitChunk], ComputedRows),
+) -> Result<LocalSum, ContributionError> {
+    let RoundInput { operation, data, state, round, .. } = *input;
     let (spec, response) = (job.spec(), calibration.response());
     let adjustment = calibration.adjustment(round, state);
     let round = CalibrationRound { spec, response, statistic, adjustment };
     let mut sum = |units: &[&[u32]]| {
         let table = (data, &state.normalisation);
-        round.sum(at.trainer, &state.parameters, table, units)
+        round.sum(input.trainer, &state.parameters, table, units)
     };
-    let units: Vec<&[u32]> = groups.iter().flat_map(Group::unit_rows).collect();
+    let units: Vec<&[u32]> = groups.iter().flat_map(UnitChunk::unit_rows).collect();
     let clip_norm = operation.clip_norm();
     let mut values: Vec<f64> = sum(&units)?.into_iter().map(|value| value * clip_norm).collect();
     values.resize(operation.vector_len as usize, 0.0);
     // The round's duration must not show the size of the sample. Predictions are faster than the gradients that pad other
     // rounds, so this one is padded with predictions.
-    let missing = missing_rows((spec, operation), (data.len(), at.cached_rows), drawn);
+    let missing = missing_rows((spec, operation), (data.len(), input.cached_rows), drawn);
     let [cached, uncached] = [&missing[0], &missing[1]].map(|(_, count)| *count);
     // Random rows take as long as sampled ones of the same stratum.
     let mut padding = Vec::new();
     for (stratum, count) in missing.into_iter().filter(|(stratum, _)| !stratum.is_empty()) {
-        let random_row = |_| stratum.start as u64 + at.rng.next_u64() % stratum.len() as u64;
+        let random_row = |_| stratum.start as u64 + input.rng.next_u64() % stratum.len() as u64;
         padding.extend((0..count).map(random_row).map(|row| row as u32));
     }
     padding.sort_unstable();
     std::hint::black_box(sum(&padding.chunks(1).collect::<Vec<_>>())?);
     let rows = ComputedRows { cached: drawn.cached + cached, uncached: drawn.uncached + uncached };
-    Ok(Sum { values, rows, ..Sum::default() })
+    Ok(LocalSum { values, rows, ..LocalSum::default() })
 }

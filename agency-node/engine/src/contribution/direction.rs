@@ -2,23 +2,24 @@
 
 use tributary_job::{OperationPlan, Plan, fairness};
 
-use super::{Contribution, ContributionError, RoundInput, Sum, comparing, explained};
+use super::{Contribution, ContributionError, LocalSum, RoundInput, attribution_model, group_sums};
 
 pub(super) struct Direction;
 
 impl Contribution for Direction {
     /// Sums over all records, including held-out ones: see [`fairness::Direction::add_training`].
-    fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
-        let (job, _) = at.job()?;
-        let direction = fairness::Direction::of(job, at.state);
+    fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
+        let (job, _) = input.job()?;
+        let direction = fairness::Direction::from_job(job, input.state);
         let direction = direction.ok_or(ContributionError::MissingGap)?;
-        let (model, released, all) = (explained(job.spec()), at.state.released(), at.sample()?);
-        comparing::sum(
-            at,
+        let (model, released, all) =
+            (attribution_model(job.spec()), input.state.released(), input.sample()?);
+        group_sums::sum_units(
+            input,
             &all,
-            |_, features| model.see(released, features),
+            |_, features| model.compute_last_layer(released, features),
             |record, out| {
-                let comparing::Record { groups, label, inputs, p, is_kept } = *record;
+                let group_sums::PredictedRecord { groups, label, inputs, p, is_kept } = *record;
                 if is_kept {
                     direction.add_training(label, inputs, p, out);
                 }
@@ -27,7 +28,7 @@ impl Contribution for Direction {
         )
     }
 
-    fn leaves(&self, _: &Plan, operation: &OperationPlan) -> String {
+    fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         format!(
             "if the model does not pass: one masked vector of {} numbers on how what it has learned moves the gap between two \
              groups (up to {} attempts)",

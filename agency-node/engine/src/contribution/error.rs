@@ -52,7 +52,7 @@ pub enum ContributionError {
     GradientLength,
     /// A query was treated as a round over records.
     #[error("a query's sums are computed before its round, not during it")]
-    QuestionAsRound,
+    QueryAsRound,
     /// The vector does not have the planned length.
     #[error("the vector has {found} coordinates, but the plan requires {planned}")]
     VectorLength {

@@ -5,28 +5,28 @@ use tributary_job::evaluation::Bins;
 use tributary_job::{OperationPlan, Plan};
 use tributary_training::scoring::quality;
 
-use super::{Contribution, ContributionError, RoundInput, Sum, mean};
+use super::{Contribution, ContributionError, LocalSum, RoundInput, mean};
 
 pub(super) struct Evaluation;
 
 impl Contribution for Evaluation {
     /// If the privacy unit is the agency, the contribution is the mean over its records.
-    fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
-        let held = at.sample()?;
-        let RoundInput { operation, data, persons, whole, state, .. } = *at;
+    fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
+        let held_out = input.sample()?;
+        let RoundInput { operation, data, persons, full_parameters: whole, state, .. } = *input;
         let units: Vec<&[u32]> = match persons {
-            None => held.chunks(1).collect(),
-            Some(persons) => held.iter().map(|person| persons.rows_of(*person)).collect(),
+            None => held_out.chunks(1).collect(),
+            Some(persons) => held_out.iter().map(|person| persons.rows_of(*person)).collect(),
         };
         let count = (operation.vector_len as usize).saturating_sub(1) / 2;
-        let bins = match at.trainer.outputs() {
+        let bins = match input.trainer.outputs() {
             1 if operation.version.counts_by_log_odds() => Bins::LogOdds,
             1 => Bins::Probability,
             _ => Bins::Confidence,
         };
         let norm = &state.normalisation;
         let sum = quality::contribution(
-            at.trainer,
+            input.trainer,
             whole,
             data,
             &units,
@@ -34,11 +34,11 @@ impl Contribution for Evaluation {
             (bins, count),
             operation.counts_once,
         )?;
-        let values = if operation.unit == Unit::Silo { mean(sum, held.len()) } else { sum };
-        Ok(Sum { values, ..Sum::default() })
+        let values = if operation.unit == Unit::Silo { mean(sum, held_out.len()) } else { sum };
+        Ok(LocalSum { values, ..LocalSum::default() })
     }
 
-    fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String {
+    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
         let ends = match plan.rules.is_some_and(|rules| rules.patience.is_some()) {
             true => "; the job ends early once they stop improving",
             false => "",

@@ -4,18 +4,18 @@ use tributary_job::fairness::Cells;
 use tributary_job::{OperationPlan, Plan};
 use tributary_training::LastLayer;
 
-use super::{Contribution, ContributionError, RoundInput, Sum, comparing};
+use super::{Contribution, ContributionError, LocalSum, RoundInput, group_sums};
 
 pub(super) struct Fairness;
 
 impl Contribution for Fairness {
-    fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
-        let (job, _) = at.job()?;
-        let (cells, released) = (Cells::of(job.spec()), at.state.released());
-        let held = at.sample()?;
-        comparing::sum(
-            at,
-            &held,
+    fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
+        let (job, _) = input.job()?;
+        let (cells, released) = (Cells::from_spec(job.spec()), input.state.released());
+        let held_out = input.sample()?;
+        group_sums::sum_units(
+            input,
+            &held_out,
             |trainer, features| {
                 let probabilities = trainer.predict(released, features)?;
                 Ok(LastLayer { probabilities, ..LastLayer::default() })
@@ -24,7 +24,7 @@ impl Contribution for Fairness {
         )
     }
 
-    fn leaves(&self, _: &Plan, operation: &OperationPlan) -> String {
+    fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         format!(
             "one masked vector of {} counts of held-out records by group, label and prediction (up to {} attempts); \
              all parties use their sum to check the fairness gate",

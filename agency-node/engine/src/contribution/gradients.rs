@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use tributary_data::{Dataset, Persons};
 use tributary_job::{ModelState, OperationPlan};
-use tributary_training::batch::GROUP;
-use tributary_training::{Batch, ChosenUnits, ClippedSum, Rows, Trainer};
+use tributary_training::batch::SUM_GROUP_ROWS;
+use tributary_training::{Batch, ClippedSum, Rows, SelectedUnits, Trainer};
 
 use super::ContributionError;
-use super::Sum;
+use super::LocalSum;
 
 /// Sums clipped gradients in chunks of units, so that a large batch is never entirely in memory.
 ///
@@ -24,8 +24,8 @@ pub(crate) fn clipped_gradients(
     trainer: &mut dyn Trainer,
     state: &ModelState,
     sample: &[u32],
-) -> Result<Sum, ContributionError> {
-    of_groups(operation, data, trainer, state, groups(persons, sample))
+) -> Result<LocalSum, ContributionError> {
+    sum_chunks(operation, data, trainer, state, chunk_units(persons, sample))
 }
 
 /// As [`clipped_gradients`], over only those rows of each unit that lie in `stratum`.
@@ -39,41 +39,42 @@ pub(crate) fn clipped_gradients_within(
     trainer: &mut dyn Trainer,
     state: &ModelState,
     sample: &[u32],
-) -> Result<Sum, ContributionError> {
-    let mut groups = groups(persons, sample);
-    groups.iter_mut().for_each(|group| group.retain(|row| stratum.contains(&(row as usize))));
-    of_groups(operation, data, trainer, state, groups)
+) -> Result<LocalSum, ContributionError> {
+    let mut chunks = chunk_units(persons, sample);
+    chunks.iter_mut().for_each(|chunk| chunk.retain(|row| stratum.contains(&(row as usize))));
+    sum_chunks(operation, data, trainer, state, chunks)
 }
 
 /// Sums the clipped gradients of a sample that is already split into chunks.
 ///
 /// # Errors
 /// From the trainer.
-pub(super) fn of_groups(
+pub(super) fn sum_chunks(
     operation: &OperationPlan,
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
-    groups: Vec<Group>,
-) -> Result<Sum, ContributionError> {
+    chunks: Vec<UnitChunk>,
+) -> Result<LocalSum, ContributionError> {
     let clip = operation.clip_norm_at(state);
-    let mut chosen = ChosenUnits::default();
+    let mut chosen = SelectedUnits::default();
     // Trainers that cannot sum a whole table receive the rows chunk by chunk below.
-    let whole = groups.iter().filter(|_| trainer.sums_tables());
-    whole.for_each(|group| chosen.add(&group.rows, group.lengths.as_deref()));
-    let kept = trainer.table_sum(&state.parameters, (data, &state.normalisation), &chosen, clip);
-    if let Some(ClippedSum { sum, non_finite, within }) = kept? {
-        let count = balance(within, chosen.len());
-        return Ok(Sum { values: sum, count, non_finite, ..Sum::default() });
+    let whole = chunks.iter().filter(|_| trainer.supports_table_sums());
+    whole.for_each(|chunk| chosen.append(&chunk.rows, chunk.lengths.as_deref()));
+    let table_sum =
+        trainer.table_sum(&state.parameters, (data, &state.normalisation), &chosen, clip);
+    if let Some(ClippedSum { sum, non_finite, unclipped: within }) = table_sum? {
+        let count = centred_count(within, chosen.len());
+        return Ok(LocalSum { values: sum, count, non_finite, ..LocalSum::default() });
     }
     let mut values = vec![0.0; trainer.sum_len()];
     let (mut non_finite, mut within, mut units) = (0, 0, 0);
     let mut features = Vec::new();
-    for group in groups {
-        data.features(&group.rows, &state.normalisation, &mut features);
-        let labels = data.learned(&group.rows, &state.normalisation);
+    for chunk in chunks {
+        data.features(&chunk.rows, &state.normalisation, &mut features);
+        let labels = data.training_targets(&chunk.rows, &state.normalisation);
         let rows = Rows::new(&features, data.input_width())?;
-        let batch = match &group.lengths {
+        let batch = match &chunk.lengths {
             None => Batch::new(rows, &labels),
             Some(lengths) => Batch::with_units(rows, &labels, lengths),
         };
@@ -83,21 +84,21 @@ pub(super) fn of_groups(
         }
         values.iter_mut().zip(&clipped.sum).for_each(|(t, s)| *t += s);
         non_finite += clipped.non_finite;
-        within += clipped.within;
-        units += group.units();
+        within += clipped.unclipped;
+        units += chunk.units();
     }
-    let count = balance(within, units);
-    Ok(Sum { values, count, non_finite, ..Sum::default() })
+    let count = centred_count(within, units);
+    Ok(LocalSum { values, count, non_finite, ..LocalSum::default() })
 }
 
 /// A chunk of complete privacy units that are held in memory together.
-pub(super) struct Group {
+pub(super) struct UnitChunk {
     pub(super) rows: Vec<u32>,
     /// Number of rows of each unit. `None` if each row is a unit.
     pub(super) lengths: Option<Vec<u32>>,
 }
 
-impl Group {
+impl UnitChunk {
     fn units(&self) -> usize {
         self.lengths.as_ref().map_or(self.rows.len(), Vec::len)
     }
@@ -124,28 +125,28 @@ impl Group {
     }
 }
 
-/// Splits the sampled units into chunks of at most [`GROUP`] rows.
-pub(super) fn groups(persons: Option<&Persons>, sample: &[u32]) -> Vec<Group> {
+/// Splits the sampled units into chunks of at most [`SUM_GROUP_ROWS`] rows.
+pub(super) fn chunk_units(persons: Option<&Persons>, sample: &[u32]) -> Vec<UnitChunk> {
     let Some(persons) = persons else {
-        let group = |rows: &[u32]| Group { rows: rows.to_vec(), lengths: None };
-        return sample.chunks(GROUP).map(group).collect();
+        let chunk = |rows: &[u32]| UnitChunk { rows: rows.to_vec(), lengths: None };
+        return sample.chunks(SUM_GROUP_ROWS).map(chunk).collect();
     };
     let mut out: Vec<(Vec<u32>, Vec<u32>)> = Vec::new();
     for person in sample {
         let person_rows = persons.rows_of(*person);
         match out.last_mut() {
-            Some((rows, lengths)) if rows.len() + person_rows.len() <= GROUP => {
+            Some((rows, lengths)) if rows.len() + person_rows.len() <= SUM_GROUP_ROWS => {
                 rows.extend_from_slice(person_rows);
                 lengths.push(person_rows.len() as u32);
             }
             _ => out.push((person_rows.to_vec(), vec![person_rows.len() as u32])),
         }
     }
-    let group = |(rows, lengths)| Group { rows, lengths: Some(lengths) };
-    out.into_iter().map(group).collect()
+    let chunk = |(rows, lengths)| UnitChunk { rows, lengths: Some(lengths) };
+    out.into_iter().map(chunk).collect()
 }
 
 /// Returns half of `within` minus half of the other units. The result is exact.
-pub(super) fn balance(within: usize, units: usize) -> f64 {
+pub(super) fn centred_count(within: usize, units: usize) -> f64 {
     within as f64 - units as f64 / 2.0
 }

@@ -1,17 +1,18 @@
 //! A node's contribution to a round: sample, clip, sum, quantise and add the noise share.
 //!
-//! The steps follow the privacy argument (see `dp/`). The result of [`make`] is the only value derived from records
-//! that is ever sent, and it is always masked. Each kind of release has a submodule that turns records into its vector.
+//! The steps follow the privacy argument (see `dp/`). The result of [`compute_lanes`] is the only value derived from
+//! records that is ever sent, and it is always masked. Each kind of release has a submodule that turns records into its
+//! vector.
 
 mod analysis;
 mod attribution;
 mod calibration;
-mod comparing;
 mod direction;
 mod error;
 mod evaluation;
 mod fairness;
 mod gradients;
+mod group_sums;
 pub(crate) mod padding;
 mod personal;
 mod query;
@@ -24,14 +25,14 @@ use tributary_data::{Dataset, Persons};
 use tributary_dp::{Part, PreparedNoise, SecretRng, Unit};
 use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan, Plan};
 use tributary_secagg::Lanes;
-use tributary_training::{Explained, Trainer};
+use tributary_training::{ExplainableModel, Trainer};
 
 pub(crate) use self::analysis::analysis_vector;
-pub use self::attribution::{Scored, scores_of_each};
+pub use self::attribution::{RecordInfluence, score_records};
 pub use self::error::ContributionError;
 pub(crate) use self::gradients::{clipped_gradients, clipped_gradients_within};
 use self::padding::ComputedRows;
-pub(crate) use self::query::counted;
+pub(crate) use self::query::query_vector;
 
 /// The computation for one kind of release.
 pub(crate) trait Contribution {
@@ -39,10 +40,10 @@ pub(crate) trait Contribution {
     ///
     /// # Errors
     /// Fails if the inputs are inconsistent or the trainer fails.
-    fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError>;
+    fn sum(&self, at: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError>;
 
     /// Describes the data that leaves this node, for the steward who approves the job.
-    fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String;
+    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String;
 
     /// Returns the number of rows to which each attempt is padded for a table of the given size, or 0 if the duration
     /// reveals nothing about a sample.
@@ -52,7 +53,7 @@ pub(crate) trait Contribution {
 }
 
 /// Returns the computation for a kind of release. This is the only dispatch on the kind in this crate.
-pub(crate) fn of(kind: Operation) -> &'static dyn Contribution {
+pub(crate) fn for_operation(kind: Operation) -> &'static dyn Contribution {
     match kind {
         Operation::Statistics => &statistics::Statistics,
         Operation::Training => &training::Training,
@@ -66,7 +67,7 @@ pub(crate) fn of(kind: Operation) -> &'static dyn Contribution {
 
 /// The attempt for which a vector is computed.
 #[derive(Clone, Copy)]
-pub(crate) struct Attempt<'a> {
+pub(crate) struct AttemptContext<'a> {
     /// The plan for this kind of round.
     pub(crate) operation: &'a OperationPlan,
     /// The job's rounds of training before this one.
@@ -77,7 +78,7 @@ pub(crate) struct Attempt<'a> {
     pub(crate) cached_rows: usize,
 }
 
-impl<'a> From<(&'a OperationPlan, u32)> for Attempt<'a> {
+impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
     /// Creates an attempt without a job, for rounds that do not compare groups.
     fn from((operation, training_rounds_before): (&'a OperationPlan, u32)) -> Self {
         Self { operation, training_rounds_before, job: None, cached_rows: usize::MAX }
@@ -87,9 +88,9 @@ impl<'a> From<(&'a OperationPlan, u32)> for Attempt<'a> {
 /// The inputs of one attempt's computation.
 pub(crate) struct RoundInput<'a> {
     operation: &'a OperationPlan,
-    /// As in [`Attempt`].
+    /// As in [`AttemptContext`].
     job: Option<(&'a Job, usize)>,
-    /// As in [`Attempt`].
+    /// As in [`AttemptContext`].
     cached_rows: usize,
     data: &'a Dataset,
     /// The grouping of records into privacy units, unless each record is a unit.
@@ -99,8 +100,8 @@ pub(crate) struct RoundInput<'a> {
     trainer: &'a mut dyn Trainer,
     state: &'a ModelState,
     /// The state's shared parameters merged with the agency's personalised tensors.
-    whole: &'a [f32],
-    variates: Option<&'a scaffold::Variates<'a>>,
+    full_parameters: &'a [f32],
+    variates: Option<&'a scaffold::ControlVariates<'a>>,
     /// Rounds of training before this one.
     round: u32,
     rng: &'a mut SecretRng,
@@ -108,14 +109,14 @@ pub(crate) struct RoundInput<'a> {
 
 /// The sum over a node's privacy units, before quantisation.
 #[derive(Default)]
-pub(crate) struct Sum {
+pub(crate) struct LocalSum {
     /// Clipped contributions.
     values: Vec<f64>,
     /// The sum of +1/2 for each unit within the clip norm and -1/2 for each other unit.
     count: f64,
     /// Units that count as zero because they are not finite.
     non_finite: usize,
-    /// As [`Vector::rows`].
+    /// As [`NoisyVector::rows`].
     rows: ComputedRows,
     /// The personalised tensors after local training.
     client_state: Option<Vec<f32>>,
@@ -125,11 +126,11 @@ pub(crate) struct Sum {
 pub(crate) struct MaskableVector {
     /// Two's complement lanes of the plan's width.
     pub(crate) lanes: Lanes,
-    /// As [`Vector::non_finite`].
+    /// As [`NoisyVector::non_finite`].
     pub(crate) non_finite: usize,
-    /// As [`Vector::rows`].
+    /// As [`NoisyVector::rows`].
     pub(crate) rows: ComputedRows,
-    /// As [`Vector::client_state`].
+    /// As [`NoisyVector::client_state`].
     pub(crate) client_state: Option<Vec<f32>>,
 }
 
@@ -141,7 +142,7 @@ impl From<Lanes> for MaskableVector {
 }
 
 /// An agency's contribution to a round, including noise.
-pub(crate) struct Vector {
+pub(crate) struct NoisyVector {
     /// In integers of the release's scale.
     pub(crate) values: Vec<i64>,
     /// Records (or persons) without a finite gradient. Stays at the agency.
@@ -153,12 +154,12 @@ pub(crate) struct Vector {
     pub(crate) client_state: Option<Vec<f32>>,
 }
 
-/// Calls [`vector`] and encodes the result as lanes.
+/// Calls [`compute_vector`] and encodes the result as lanes.
 ///
 /// # Errors
-/// As [`vector`].
-pub(crate) fn make<'a>(
-    attempt: impl Into<Attempt<'a>>,
+/// As [`compute_vector`].
+pub(crate) fn compute_lanes<'a>(
+    attempt: impl Into<AttemptContext<'a>>,
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
@@ -167,8 +168,8 @@ pub(crate) fn make<'a>(
     rng: &mut SecretRng,
 ) -> Result<MaskableVector, ContributionError> {
     let attempt = attempt.into();
-    let Vector { values, non_finite, rows, client_state } =
-        vector(attempt, data, trainer, state, client_state, noise, rng)?;
+    let NoisyVector { values, non_finite, rows, client_state } =
+        compute_vector(attempt, data, trainer, state, client_state, noise, rng)?;
     let lanes = attempt.operation.to_lanes(&values);
     Ok(MaskableVector { lanes, non_finite, rows, client_state })
 }
@@ -179,41 +180,43 @@ pub(crate) fn make<'a>(
 ///
 /// # Errors
 /// If plan, state, table and noise do not fit together, or the trainer fails.
-pub(crate) fn vector(
-    Attempt { operation, training_rounds_before: round, job, cached_rows }: Attempt<'_>,
+pub(crate) fn compute_vector(
+    AttemptContext { operation, training_rounds_before: round, job, cached_rows }: AttemptContext<
+        '_,
+    >,
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
     client_state: Option<&[f32]>,
     noise: Option<PreparedNoise>,
     rng: &mut SecretRng,
-) -> Result<Vector, ContributionError> {
+) -> Result<NoisyVector, ContributionError> {
     if operation.release().is_some() && noise.is_none() {
         return Err(ContributionError::MissingNoise);
     }
     if operation.release().is_some() && operation.local_steps.is_some() {
         return Err(ContributionError::PrivateControlVariates);
     }
-    let variates = scaffold::Variates::of(operation, round, state, client_state)?;
-    let whole = personal::whole(operation, state, client_state)?;
+    let variates = scaffold::ControlVariates::for_round(operation, round, state, client_state)?;
+    let full_parameters = personal::merge_parameters(operation, state, client_state)?;
     // A table grouped by person drops records beyond the per-person maximum. One added record could displace another,
     // which record-level privacy does not cover.
     if operation.release().is_some() && operation.unit == Unit::Record && data.persons().is_some() {
         return Err(ContributionError::PersonsUnprotected);
     }
-    let persons = groups_of(operation, data)?;
+    let persons = unit_grouping(operation, data)?;
     // Truncating to the declared count would let an added unit displace another, which doubles the sensitivity. A
     // private sum therefore includes all units that a node may hold, which the rounding bound covers. Beyond the
     // declared count, clamping or lane overflow may cost accuracy but not privacy. Without noise, only the lane width
     // sets the limit.
-    let most = match operation.release() {
-        Some(_) => data.most_records(),
-        None => operation.max_records.min(data.most_records()),
+    let max_units = match operation.release() {
+        Some(_) => data.max_records(),
+        None => operation.max_records.min(data.max_records()),
     };
-    let most = usize::try_from(most);
-    let most = most.unwrap_or(usize::MAX);
-    let units = persons.map_or(data.len(), Persons::len).min(most);
-    let mut at = RoundInput {
+    let max_units = usize::try_from(max_units);
+    let max_units = max_units.unwrap_or(usize::MAX);
+    let units = persons.map_or(data.len(), Persons::len).min(max_units);
+    let mut input = RoundInput {
         operation,
         job,
         cached_rows,
@@ -222,13 +225,13 @@ pub(crate) fn vector(
         units,
         trainer,
         state,
-        whole: &whole,
+        full_parameters: &full_parameters,
         variates: variates.as_ref(),
         round,
         rng: &mut *rng,
     };
-    let Sum { mut values, count, non_finite, rows, client_state } =
-        of(operation.operation).sum(&mut at)?;
+    let LocalSum { mut values, count, non_finite, rows, client_state } =
+        for_operation(operation.operation).sum(&mut input)?;
     if let Some(rotation) = operation.rotation(state.completed) {
         rotation.forward(&mut values);
     }
@@ -241,11 +244,12 @@ pub(crate) fn vector(
         let (found, planned) = (integers.len(), operation.vector_len);
         return Err(ContributionError::VectorLength { found, planned });
     }
-    let client_state = variates.map(|variates| variates.moved(&integers, scale)).or(client_state);
+    let client_state =
+        variates.map(|variates| variates.updated_variate(&integers, scale)).or(client_state);
     if let Some(noise) = noise {
         noise.add_to(&mut integers)?;
     }
-    Ok(Vector { values: integers, non_finite, rows, client_state })
+    Ok(NoisyVector { values: integers, non_finite, rows, client_state })
 }
 
 impl<'a> RoundInput<'a> {
@@ -258,7 +262,7 @@ impl<'a> RoundInput<'a> {
     fn sample(&mut self) -> Result<Vec<u32>, ContributionError> {
         let rate = self.operation.sampling_rate();
         let drawn = tributary_dp::poisson_sample(self.units, rate, self.rng);
-        Ok(self.own_part(drawn?))
+        Ok(self.retain_release_subset(drawn?))
     }
 
     /// Keeps the units of the subset (training or held-out) that the release uses. Membership depends only on the unit
@@ -266,14 +270,14 @@ impl<'a> RoundInput<'a> {
     ///
     /// A unit of one subset must not affect a sum over the other, even in the last bit. Identical records are
     /// distinguished by position, so an added record can move another. The units are therefore sorted by content.
-    fn own_part(&self, mut units: Vec<u32>) -> Vec<u32> {
+    fn retain_release_subset(&self, mut units: Vec<u32>) -> Vec<u32> {
         match self.operation.operation.part() {
             Part::All => return units,
             Part::Trained => units.retain(|unit| !self.is_held_out(*unit)),
             Part::HeldOut => units.retain(|unit| self.is_held_out(*unit)),
         }
         let OperationPlan { mechanism, unit, version, holdout, .. } = self.operation;
-        let counts = mechanism.release().is_some() && version.tells_parts_apart() && *holdout > 0.0;
+        let counts = mechanism.release().is_some() && version.isolates_holdout() && *holdout > 0.0;
         if counts && *unit == Unit::Record {
             self.data.sort_by_content(&mut units);
         }
@@ -295,7 +299,8 @@ impl<'a> RoundInput<'a> {
 /// hide the sample's size.
 pub fn computed_rows_per_round(job: &Job, records: u64) -> u64 {
     let (spec, operation) = (job.spec(), job.plan().main());
-    let padded = of(operation.operation).constant_time_rows(spec, operation, records) as u64;
+    let padded =
+        for_operation(operation.operation).constant_time_rows(spec, operation, records) as u64;
     let drawn = match (spec.training.local, operation.local_steps) {
         (Some(local), Some(steps)) => u64::from(steps) * u64::from(local.batch_size),
         (Some(local), None) => u64::from(local.epochs).saturating_mul(records),
@@ -309,7 +314,7 @@ pub fn computed_rows_per_round(job: &Job, records: u64) -> u64 {
 ///
 /// # Errors
 /// Fails if the unit is a person and the table has no person column.
-pub(crate) fn groups_of<'a>(
+pub(crate) fn unit_grouping<'a>(
     operation: &OperationPlan,
     data: &'a Dataset,
 ) -> Result<Option<&'a Persons>, ContributionError> {
@@ -326,8 +331,8 @@ pub(crate) fn groups_of<'a>(
 }
 
 /// Returns the decomposition of the model's predictions that attribution uses.
-fn explained(spec: &JobSpec) -> Explained<'_> {
-    Explained::of(&spec.model, &spec.data)
+fn attribution_model(spec: &JobSpec) -> ExplainableModel<'_> {
+    ExplainableModel::new(&spec.model, &spec.data)
 }
 
 /// Averages an agency's moments so that it counts as one unit. The norm of the mean is at most that of a record.

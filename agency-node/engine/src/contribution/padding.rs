@@ -59,7 +59,8 @@ pub(crate) fn missing_rows(
     (table, cached_rows): (usize, usize),
     computed: ComputedRows,
 ) -> [(Range<usize>, usize); 2] {
-    let total = super::of(operation.operation).constant_time_rows(spec, operation, table as u64);
+    let total =
+        super::for_operation(operation.operation).constant_time_rows(spec, operation, table as u64);
     let split = cached_rows.min(table);
     let bound = |rows| max_sampled_rows(spec, operation, rows).min(total);
     // The total is rounded up to whole microbatches, which the cheaper stratum makes up for.

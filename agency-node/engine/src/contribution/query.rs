@@ -5,16 +5,16 @@ use tributary_job::{OperationPlan, Plan};
 use tributary_secagg::Lanes;
 use zeroize::Zeroizing;
 
-use super::{Contribution, ContributionError, RoundInput, Sum};
+use super::{Contribution, ContributionError, LocalSum, RoundInput};
 
 pub(super) struct Query;
 
 impl Contribution for Query {
-    fn sum(&self, _: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
-        Err(ContributionError::QuestionAsRound)
+    fn sum(&self, _: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
+        Err(ContributionError::QueryAsRound)
     }
 
-    fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String {
+    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
         if plan.is_analysis {
             let (rounds, (_, sums)) = (plan.rounds, operation.analysis_vector());
             return format!(
@@ -34,7 +34,7 @@ impl Contribution for Query {
 ///
 /// # Errors
 /// If the sums are not as many as planned, or there is no noise.
-pub(crate) fn counted(
+pub(crate) fn query_vector(
     operation: &OperationPlan,
     sums: &[i64],
     noise: Option<PreparedNoise>,
@@ -70,12 +70,12 @@ mod tests {
         let mut draw = || Some(sampler.prepare(length, &mut rng));
         let mut sums = vec![0; length];
         sums[0] = i64::MAX;
-        let mut vector = || operation.from_lanes(&counted(operation, &sums, draw()).unwrap());
+        let mut vector = || operation.from_lanes(&query_vector(operation, &sums, draw()).unwrap());
         let (first, second) = (vector(), vector());
         assert_ne!(first, second);
         let most = release.clamp as f64 + 8.0 * release.sigma_local;
         assert!(first.iter().chain(&second).all(|sum| (*sum as f64).abs() < most), "{first:?}");
-        assert!(counted(operation, &sums, None).is_err());
-        assert!(counted(operation, &sums[1..], draw()).is_err());
+        assert!(query_vector(operation, &sums, None).is_err());
+        assert!(query_vector(operation, &sums[1..], draw()).is_err());
     }
 }

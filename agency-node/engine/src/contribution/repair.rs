@@ -19,14 +19,14 @@ pub(super) struct Repair<'a> {
 
 impl<'a> Repair<'a> {
     /// Returns `None` if the job has no `[repair]` section.
-    pub(super) fn of(spec: &'a JobSpec) -> Option<Self> {
+    pub(super) fn from_spec(spec: &'a JobSpec) -> Option<Self> {
         let repair = spec.repair.as_ref()?;
         let column = spec.data.groups.iter().position(|groups| groups.column == repair.by)?;
         Some(Self { column, keep: &repair.keep })
     }
 
     /// Returns the probability of keeping a record, which is 1 for a record in no group.
-    pub(super) fn share(&self, data: &Dataset, row: u32) -> f64 {
+    pub(super) fn keep_probability(&self, data: &Dataset, row: u32) -> f64 {
         let group = data.groups(row).get(self.column).copied();
         match group.and_then(|group| self.keep.get(usize::from(group))) {
             Some([_, positive]) if is_positive(data, row) => *positive,
@@ -37,7 +37,7 @@ impl<'a> Repair<'a> {
 
     /// Randomly decides whether to keep a record.
     pub(super) fn keeps(&self, data: &Dataset, row: u32, rng: &mut SecretRng) -> bool {
-        let share = self.share(data, row);
+        let share = self.keep_probability(data, row);
         // Multiplying by a power of two is exact; the conversion truncates.
         share >= 1.0 || rng.next_u64() < (share * 18_446_744_073_709_551_616.0) as u64
     }
@@ -51,8 +51,8 @@ pub(super) fn is_positive(data: &Dataset, row: u32) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::contribution::gradients::Group;
-    use crate::contribution::{Attempt, make};
+    use crate::contribution::gradients::UnitChunk;
+    use crate::contribution::{AttemptContext, compute_lanes};
     use crate::fixtures::groups::{Table, data, federation, job};
     use tributary_training::ReferenceTrainer;
 
@@ -69,15 +69,16 @@ mod tests {
         let mut rng = SecretRng::danger_deterministic([6; 32]);
         let state = job.initial_state();
         let mut mean = |job| {
-            let attempt = Attempt { job, ..(&operation, 0).into() };
-            let mut rows = || make(attempt, &data, &mut trainer, &state, None, None, &mut rng);
+            let attempt = AttemptContext { job, ..(&operation, 0).into() };
+            let mut rows =
+                || compute_lanes(attempt, &data, &mut trainer, &state, None, None, &mut rng);
             (0..100).map(|_| rows().unwrap().rows.cached).sum::<usize>() as f64 / 100.0
         };
         let (repaired, whole) = (mean(Some((job, 0))), mean(None));
-        let repair = Repair::of(job.spec()).unwrap();
+        let repair = Repair::from_spec(job.spec()).unwrap();
         let trained = (0..data.len() as u32).filter(|row| !data.is_held_out(*row, 0.5));
         let (shares, records) = trained.fold((0.0, 0.0), |(shares, records), row| {
-            (shares + repair.share(&data, row), records + 1.0)
+            (shares + repair.keep_probability(&data, row), records + 1.0)
         });
         // The tolerance is five standard errors of the mean.
         assert!((repaired - 0.5 * shares).abs() < 3.5, "{repaired} of {}", 0.5 * shares);
@@ -87,10 +88,10 @@ mod tests {
 
     #[test]
     fn a_person_without_any_record_left_is_nobody() {
-        let mut persons = Group { rows: vec![0, 1, 2, 3, 4], lengths: Some(vec![2, 1, 2]) };
+        let mut persons = UnitChunk { rows: vec![0, 1, 2, 3, 4], lengths: Some(vec![2, 1, 2]) };
         persons.retain(|row| row % 2 == 1);
         assert_eq!((persons.rows, persons.lengths), (vec![1, 3], Some(vec![1, 1])));
-        let mut records = Group { rows: vec![5, 6], lengths: None };
+        let mut records = UnitChunk { rows: vec![5, 6], lengths: None };
         records.retain(|row| row == 6);
         assert_eq!(records.rows, [6]);
     }

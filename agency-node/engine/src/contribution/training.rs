@@ -6,46 +6,49 @@ use tributary_job::{JobSpec, OperationPlan, Plan};
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
 use tributary_training::{MICROBATCH, TrainerError};
 
-use super::gradients::{balance, groups, of_groups};
+use super::gradients::{centred_count, chunk_units, sum_chunks};
 use super::padding::{ComputedRows, max_sampled_rows};
 use super::repair::Repair;
-use super::{Contribution, ContributionError, RoundInput, Sum, calibration, personal, scaffold};
+use super::{
+    Contribution, ContributionError, LocalSum, RoundInput, calibration, personal, scaffold,
+};
 
 pub(super) struct Training;
 
 impl Contribution for Training {
-    fn sum(&self, at: &mut RoundInput<'_>) -> Result<Sum, ContributionError> {
-        let RoundInput { operation, job, data, persons, units, state, .. } = *at;
+    fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
+        let RoundInput { operation, job, data, persons, units, state, .. } = *input;
         let sample: Vec<u32> = match (&operation.local, operation.release()) {
             // If the privacy unit is the agency, it trains on all its records.
-            (Some(_), Some(_)) => at.own_part((0..units as u32).collect()),
-            _ => at.sample()?,
+            (Some(_), Some(_)) => input.retain_release_subset((0..units as u32).collect()),
+            _ => input.sample()?,
         };
         match &operation.local {
-            Some(local) => local_change(at, local, &sample),
+            Some(local) => local_update(input, local, &sample),
             None => {
-                let mut groups = groups(persons, &sample);
-                if let Some(repair) = job.and_then(|(job, _)| Repair::of(job.spec())) {
-                    let mut keeps = |row| repair.keeps(data, row, at.rng);
+                let mut groups = chunk_units(persons, &sample);
+                if let Some(repair) = job.and_then(|(job, _)| Repair::from_spec(job.spec())) {
+                    let mut keeps = |row| repair.keeps(data, row, input.rng);
                     groups.iter_mut().for_each(|group| group.retain(&mut keeps));
                 }
                 let calibrates = job.and_then(|(job, _)| {
                     let calibration = job.plan().calibration()?;
-                    Some((job, calibration, calibration.statistic(at.round, at.state)?))
+                    Some((job, calibration, calibration.statistic(input.round, input.state)?))
                 });
                 let drawn = groups.iter().flat_map(|group| &group.rows);
-                let rows = ComputedRows::count(drawn, at.cached_rows);
+                let rows = ComputedRows::count(drawn, input.cached_rows);
                 match calibrates {
-                    Some(round) => calibration::sum(at, round, (&groups, rows)),
-                    None => {
-                        Ok(Sum { rows, ..of_groups(operation, data, at.trainer, state, groups)? })
-                    }
+                    Some(round) => calibration::sum(input, round, (&groups, rows)),
+                    None => Ok(LocalSum {
+                        rows,
+                        ..sum_chunks(operation, data, input.trainer, state, groups)?
+                    }),
                 }
             }
         }
     }
 
-    fn leaves(&self, plan: &Plan, operation: &OperationPlan) -> String {
+    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
         let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
             None if plan.sums_histograms() => {
@@ -74,12 +77,12 @@ impl Contribution for Training {
 
 /// Returns the update of the shared parameters from local training, clipped as one vector, and the new personalised
 /// parameters. If the model diverges, the update is exactly zero and the personalised parameters are unchanged.
-fn local_change(
-    at: &mut RoundInput<'_>,
+fn local_update(
+    input: &mut RoundInput<'_>,
     local: &LocalSpec,
     rows: &[u32],
-) -> Result<Sum, ContributionError> {
-    let RoundInput { operation, data, state, whole, variates, round, .. } = *at;
+) -> Result<LocalSum, ContributionError> {
+    let RoundInput { operation, data, state, full_parameters: whole, variates, round, .. } = *input;
     let learning_rate = local.learning_rate_at(round);
     let optimiser = match local.optimiser {
         OptimiserKind::Sgd => Optimiser::Sgd { learning_rate, momentum: local.momentum },
@@ -89,26 +92,31 @@ fn local_change(
         epochs: local.epochs,
         batch_size: local.batch_size as usize,
         optimiser,
-        seed: at.rng.next_u64(),
+        seed: input.rng.next_u64(),
         proximal: local.proximal,
     };
     let sources = [Source { dataset: data, rows }];
-    let shift = variates.map(scaffold::Variates::shift);
+    let shift = variates.map(scaffold::ControlVariates::shift);
     let correction = variates.zip(shift.as_deref());
     let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
     let (norm, whole) = (&state.normalisation, whole.to_vec());
-    let after = match train_corrected(at.trainer, &sources, norm, whole, &settings, correction) {
+    let after = match train_corrected(input.trainer, &sources, norm, whole, &settings, correction) {
         Ok(after) => after,
         Err(TrainerError::NonFinite) => {
             let values = vec![0.0; state.parameters.len()];
-            return Ok(Sum { values, count: balance(0, 1), non_finite: 1, ..Sum::default() });
+            return Ok(LocalSum {
+                values,
+                count: centred_count(0, 1),
+                non_finite: 1,
+                ..LocalSum::default()
+            });
         }
         Err(other) => return Err(other.into()),
     };
-    let (after, client_state) = personal::part(operation, after)?;
+    let (after, client_state) = personal::split_parameters(operation, after)?;
     let change = |(a, b): (&f32, &f32)| f64::from(*a) - f64::from(*b);
     let mut values: Vec<f64> = match variates {
-        Some(variates) if rows.is_empty() => variates.without_records(),
+        Some(variates) if rows.is_empty() => variates.update_without_records(),
         _ => state.parameters.iter().zip(&after).map(change).collect(),
     };
     let clip = operation.clip_norm_at(state);
@@ -116,9 +124,9 @@ fn local_change(
     let (finite, within) = (norm.is_finite(), usize::from(norm <= clip));
     let client_state =
         client_state.filter(|client_state| finite && client_state.iter().all(|v| v.is_finite()));
-    Ok(Sum {
+    Ok(LocalSum {
         values,
-        count: balance(within, 1),
+        count: centred_count(within, 1),
         non_finite: usize::from(!finite),
         rows: ComputedRows::default(),
         client_state,

@@ -12,7 +12,7 @@ use tributary_secagg::Lanes;
 use tributary_training::Trainer;
 
 use crate::contribution::ContributionError;
-use crate::contribution::{self, Attempt};
+use crate::contribution::{self, AttemptContext};
 
 /// One node's vector for one round before its masks: the records are sampled, clipped, summed, scaled,
 /// clamped and rounded, and the noise share is added, by the very function that every round uses.
@@ -32,15 +32,15 @@ pub fn vector(
     noise: Option<&DiscreteGaussian>,
     seed: [u8; 32],
 ) -> Result<Lanes, ContributionError> {
-    made((operation, 0).into(), data, trainer, state, noise, seed)
+    compute_seeded((operation, 0).into(), data, trainer, state, noise, seed)
 }
 
 /// Like [`vector`], for the agency at a given index of the job's roster. Rounds that compare groups need both.
 ///
 /// # Errors
 /// As [`vector`].
-pub fn vector_of(
-    (job, own): (&Job, usize),
+pub fn vector_for_agency(
+    (job, roster_index): (&Job, usize),
     operation: &OperationPlan,
     data: &Dataset,
     trainer: &mut dyn Trainer,
@@ -49,12 +49,15 @@ pub fn vector_of(
     seed: [u8; 32],
 ) -> Result<Lanes, ContributionError> {
     let training_rounds_before = job.plan().schedule.trained_in(state.completed);
-    let attempt = Attempt { job: Some((job, own)), ..(operation, training_rounds_before).into() };
-    made(attempt, data, trainer, state, noise, seed)
+    let attempt = AttemptContext {
+        job: Some((job, roster_index)),
+        ..(operation, training_rounds_before).into()
+    };
+    compute_seeded(attempt, data, trainer, state, noise, seed)
 }
 
-fn made(
-    attempt: Attempt<'_>,
+fn compute_seeded(
+    attempt: AttemptContext<'_>,
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
@@ -62,21 +65,21 @@ fn made(
     seed: [u8; 32],
 ) -> Result<Lanes, ContributionError> {
     let mut rng = SecretRng::danger_deterministic(seed);
-    let noise = prepared(attempt.operation, noise, seed);
-    Ok(contribution::make(attempt, data, trainer, state, None, noise, &mut rng)?.lanes)
+    let noise = prepare_noise(attempt.operation, noise, seed);
+    Ok(contribution::compute_lanes(attempt, data, trainer, state, None, noise, &mut rng)?.lanes)
 }
 
 /// Like [`vector`], for a query whose sums have been computed from the table.
 ///
 /// # Errors
 /// If the sums are not as many as planned.
-pub fn answer(
+pub fn answer_vector(
     operation: &OperationPlan,
     sums: &[i64],
     noise: &DiscreteGaussian,
     seed: [u8; 32],
 ) -> Result<Lanes, ContributionError> {
-    contribution::counted(operation, sums, prepared(operation, Some(noise), seed))
+    contribution::query_vector(operation, sums, prepare_noise(operation, Some(noise), seed))
 }
 
 /// As [`vector`], for the round of an analysis that follows `state`. Without `noise`, the plan must have none either.
@@ -96,22 +99,22 @@ pub fn analysis_vector(
         operation,
         state,
         table,
-        prepared(operation, noise, seed),
+        prepare_noise(operation, noise, seed),
         &mut rng,
     )
 }
 
 /// Samples the noise in advance from a separate generator, as a node does.
-fn prepared(
+fn prepare_noise(
     operation: &OperationPlan,
     noise: Option<&DiscreteGaussian>,
     seed: [u8; 32],
 ) -> Option<PreparedNoise> {
-    let mut apart = SecretRng::danger_deterministic(apart(seed));
-    noise.map(|noise| noise.prepare(operation.vector_len as usize, &mut apart))
+    let mut noise_rng = SecretRng::danger_deterministic(noise_seed(seed));
+    noise.map(|noise| noise.prepare(operation.vector_len as usize, &mut noise_rng))
 }
 
 /// Derives the seed of the noise generator.
-fn apart(seed: [u8; 32]) -> [u8; 32] {
+fn noise_seed(seed: [u8; 32]) -> [u8; 32] {
     tributary_secagg::hash("tributary/audit-noise/v1", &[&seed]).0
 }

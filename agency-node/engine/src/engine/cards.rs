@@ -1,7 +1,7 @@
 //! Dataset cards. The hello frame lists their hashes, and the aggregator requests those that it lacks.
 //!
-//! The driver supplies the published text. [`consent::unseen`](crate::consent::unseen) decides which columns a job may
-//! read.
+//! The driver supplies the published text. [`consent::columns`](crate::consent::columns) decides which columns a job
+//! may read.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use tributary_wire::DatasetName;
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
 
 use super::{Engine, Output};
-use crate::consent::studies::card_of;
-use crate::consent::unseen::with_made;
+use crate::consent::columns::with_derived_columns;
+use crate::consent::studies::read_card;
 use crate::policy::Refusal;
 
 impl Engine {
@@ -20,24 +20,24 @@ impl Engine {
     pub fn set_cards(&mut self, cards: BTreeMap<String, String>) -> bool {
         let is_new = self.cards != cards;
         if is_new {
-            self.told_studies.look_again();
+            self.study_replies.invalidate();
         }
         self.cards = cards;
         is_new
     }
 
     /// Hash of a dataset's card, if it has one.
-    pub(super) fn card(&self, dataset: &str) -> Option<[u8; 32]> {
+    pub(super) fn card_hash(&self, dataset: &str) -> Option<[u8; 32]> {
         self.cards.get(dataset).map(|text| card_digest(text.as_bytes()).0)
     }
 
     /// Returns the hidden columns, which no query may read. They are checked again when the table is read.
-    pub(super) fn hidden(&self, spec: &JobSpec) -> Result<Vec<String>, Refusal> {
+    pub(super) fn hidden_columns(&self, spec: &JobSpec) -> Result<Vec<String>, Refusal> {
         if spec.query.is_none() {
             return Ok(Vec::new());
         }
-        let made = self.consent.made.get(&spec.dataset);
-        let card = with_made(card_of(&self.cards, &spec.dataset), made).map_err(|problem| {
+        let derived = self.consent.derived_columns.get(&spec.dataset);
+        let card = with_derived_columns(read_card(&self.cards, &spec.dataset), derived).map_err(|problem| {
             tracing::error!(dataset = %spec.dataset, "cannot determine the hidden columns: {problem}");
             Refusal::with_detail(RefusalCode::SchemaMismatch, RefusalDetail::DatasetUnreadable)
         })?;

@@ -14,14 +14,14 @@ use tributary_job::{ModelState, OperationPlan};
 use tributary_training::Trainer;
 
 use crate::contribution::ContributionError;
-use crate::contribution::{clipped_gradients_within, groups_of};
+use crate::contribution::{clipped_gradients_within, unit_grouping};
 
 /// Computes and discards the gradients of at least `rows` rows in a stratum of the table, grouped into random units as
 /// in a real sample.
 ///
 /// # Errors
 /// From the trainer.
-pub(super) fn spend(
+pub(super) fn compute_padding(
     (stratum, rows): (Range<usize>, usize),
     operation: &OperationPlan,
     data: &Dataset,
@@ -32,18 +32,25 @@ pub(super) fn spend(
     if stratum.is_empty() {
         return Ok(());
     }
-    let persons = groups_of(operation, data)?;
+    let persons = unit_grouping(operation, data)?;
     let candidates = persons.filter(|_| rows > 0).map(|persons| units_in(persons, &stratum));
     let units = candidates.as_ref().map_or(stratum.len(), Vec::len) as u64;
-    let (mut any, mut left) = (Vec::new(), if units == 0 { 0 } else { rows });
+    let (mut padding_units, mut left) = (Vec::new(), if units == 0 { 0 } else { rows });
     while left > 0 {
         let place = (rng.next_u64() % units) as usize;
         let unit = candidates.as_ref().map_or((stratum.start + place) as u32, |all| all[place]);
-        any.push(unit);
+        padding_units.push(unit);
         left = left.saturating_sub(persons.map_or(1, |persons| rows_in(persons, unit, &stratum)));
     }
-    any.sort_unstable();
-    let sum = clipped_gradients_within((operation, &stratum), persons, data, trainer, state, &any)?;
+    padding_units.sort_unstable();
+    let sum = clipped_gradients_within(
+        (operation, &stratum),
+        persons,
+        data,
+        trainer,
+        state,
+        &padding_units,
+    )?;
     std::hint::black_box(sum);
     Ok(())
 }

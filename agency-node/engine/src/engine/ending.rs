@@ -11,13 +11,13 @@ use super::job::ActiveJob;
 impl ActiveJob {
     /// Returns whether the job is reported as completed while this node lacks the final state, so that it has to trust
     /// the aggregator.
-    pub(super) fn missed_the_end(&self, end: &JobEnd) -> bool {
+    pub(super) fn missed_final_rounds(&self, end: &JobEnd) -> bool {
         end.outcome == JobOutcome::Completed && self.plan().next(self.state()).is_some()
     }
 
     /// Returns the evidence against a claimed completion, or `None` if there is none or this node missed the last
     /// rounds.
-    pub(super) fn contradicts(&self, end: &JobEnd) -> Option<String> {
+    pub(super) fn completion_conflict(&self, end: &JobEnd) -> Option<String> {
         if end.outcome != JobOutcome::Completed {
             return None;
         }
@@ -27,9 +27,7 @@ impl ActiveJob {
         let (completed, rounds) = (self.state().completed, self.plan().rounds);
         match certified {
             None => Some("the job ended without a certificate of its last round".into()),
-            Some(Err(why)) => {
-                Some(format!("the certificate of the last round is invalid: {why}"))
-            }
+            Some(Err(why)) => Some(format!("the certificate of the last round is invalid: {why}")),
             Some(Ok(last)) if last.state_hash != own => None,
             Some(Ok(_)) if self.plan().next(self.state()).is_none() => None,
             Some(Ok(_)) => Some(format!(

@@ -47,7 +47,7 @@ pub(super) enum RestoreError {
     Manifest(#[from] PlanError),
     /// The job is a query.
     #[error("a query is not resumed after a restart")]
-    Question,
+    Query,
     /// Its dataset or its trainer is not available.
     #[error("{0}")]
     Unavailable(Deferral),
@@ -90,7 +90,7 @@ pub(super) enum StudyOfferError {
     FromFuture(String),
     /// It ended on this day.
     #[error("its last day was {0}")]
-    Over(String),
+    Expired(String),
 }
 
 /// Why there is no trainer for a job.

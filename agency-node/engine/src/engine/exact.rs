@@ -11,7 +11,7 @@ use tributary_secagg::{Digest, Identity, hash};
 
 /// Derives the round's seed from an Ed25519 signature, which is deterministic and requires the private key. The
 /// signature is never sent.
-pub(super) fn seed(identity: &Identity, job: &JobHash, state: &Digest) -> [u8; 32] {
+pub(super) fn round_seed(identity: &Identity, job: &JobHash, state: &Digest) -> [u8; 32] {
     let round = hash("tributary/exact-round/v1", &[&job.0, &state.0]);
     hash("tributary/exact-round-seed/v1", &[&identity.sign(&round.0)]).0
 }
@@ -22,6 +22,6 @@ pub(super) fn randomness(seed: [u8; 32]) -> SecretRng {
 }
 
 /// Returns a keyed digest of a vector, which reveals nothing without the key.
-pub(super) fn name(seed: &[u8; 32], lanes: &[u8]) -> String {
+pub(super) fn vector_digest(seed: &[u8; 32], lanes: &[u8]) -> String {
     hash("tributary/exact-vector/v1", &[seed, lanes]).to_string()
 }

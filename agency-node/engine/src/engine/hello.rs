@@ -12,10 +12,10 @@ impl Engine {
     /// Returns whether the node can reconnect without losing or missing an attempt. That holds while a masked vector
     /// awaits upload, because the aggregator waits for it. Between rounds it holds only if no job message has arrived
     /// recently (`is_idle`), because each attempt opens as soon as the previous one ends.
-    pub fn may_reconnect(&self, is_calm: bool) -> bool {
+    pub fn may_reconnect(&self, is_idle: bool) -> bool {
         let mut busy = self.jobs.iter().filter(|job| job.is_under_way());
         match (busy.next(), busy.next()) {
-            (None, _) => is_calm || self.jobs.first().is_none(),
+            (None, _) => is_idle || self.jobs.first().is_none(),
             (Some(job), None) => job.awaits_turn() && self.jobs.can_resume(job),
             _ => false,
         }
@@ -24,18 +24,19 @@ impl Engine {
     /// Builds the first frame of a session. An attempt from the previous session is dropped, because the aggregator
     /// counted this node as a dropout. If its vector is already masked, the upload can resume instead.
     pub fn hello(&mut self, software_version: &str) -> FromNode {
-        let lost = |job: &&ActiveJob| job.upload().is_none() || !self.jobs.can_resume(job);
+        let lost =
+            |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
         let lost: Vec<_> = self.jobs.iter().filter(lost).map(ActiveJob::hash).collect();
         for job in self.jobs.iter_mut().filter(|job| lost.contains(&job.hash())) {
             job.abandon_round();
         }
         // The aggregator offers pending jobs again.
         self.waiting.clear();
-        self.told_studies.forget();
-        self.told_limits.clear();
+        self.study_replies.reset();
+        self.published_limits.clear();
         let datasets = self.setup.datasets.iter().filter_map(|(name, source)| {
             self.check_withdrawn(name).ok()?;
-            let (card, declared_records) = (self.card(name), source.declared_records);
+            let (card, declared_records) = (self.card_hash(name), source.declared_records);
             let name = DatasetName::new(name.as_str()).ok()?;
             Some(Dataset { name, declared_records, card })
         });
@@ -46,14 +47,14 @@ impl Engine {
             protocol_version: PROTOCOL_VERSION,
             software_version: Text::clipped(software_version),
             datasets: datasets.collect(),
-            resume: first.map(resume),
+            resume: first.map(resume_point),
             manifest_version: MANIFEST_VERSION,
-            process: self.process,
+            process: self.process_id,
             withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
             // The session fills this in, because it manages the salt of the ledger mark.
-            book: None,
-            training_jobs: self.takes_at_once(),
-            other_jobs: others.map(resume).take(MAX_TRAINING_JOBS as usize - 1).collect(),
+            ledger: None,
+            training_jobs: self.max_training_jobs(),
+            other_jobs: others.map(resume_point).take(MAX_TRAINING_JOBS as usize - 1).collect(),
             // Each of these jobs occupies a slot, so the node must learn if it has ended, even from an aggregator that
             // ignores `other_jobs`.
             waiting_jobs: self
@@ -63,7 +64,7 @@ impl Engine {
                 .map(ActiveJob::hash)
                 .chain(self.postponed.iter().map(|job| job.hash()))
                 .chain(self.stuck.iter().map(|stuck| stuck.job))
-                .chain(self.earlier.iter().copied())
+                .chain(self.earlier_requests.iter().copied())
                 .take(MAX_WAITING_JOBS)
                 .collect(),
         })
@@ -71,11 +72,11 @@ impl Engine {
 }
 
 /// Returns this node's position in a job.
-fn resume(job: &ActiveJob) -> Resume {
+fn resume_point(job: &ActiveJob) -> Resume {
     Resume {
         job: job.hash(),
         next_round: job.state().completed,
         epoch: job.epoch_number(),
-        upload: job.upload(),
+        upload: job.resumable_upload(),
     }
 }

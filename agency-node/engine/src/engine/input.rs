@@ -13,14 +13,14 @@ use tributary_wire::session::{RefusalCode, RefusalDetail};
 use zeroize::Zeroizing;
 
 use super::cache_fill::CacheFill;
-use super::{DatasetSource, NewTrainer, Setup};
-use crate::engine::admission::deferral::{Deferral, does_not_fit};
+use super::{DatasetSource, EngineSetup, TrainerHandle};
+use crate::engine::admission::deferral::{Deferral, schema_mismatch};
 use crate::engine::error::MakeTrainerError;
 use crate::policy::Refusal;
 
 /// Maximum number of reads of a dataset that changes while it is read. An atomically replaced file is complete at the
 /// second read.
-const READINGS: usize = 2;
+const MAX_READ_ATTEMPTS: usize = 2;
 
 /// A failure to read a dataset for a job. The message stays at the agency, because it may contain a path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,12 +30,12 @@ pub enum DatasetProblem {
     Unreadable(String),
     /// The dataset lacks something that the job reads.
     #[error("{0}")]
-    Misfit(String),
+    SchemaMismatch(String),
 }
 
 impl From<String> for DatasetProblem {
     fn from(text: String) -> Self {
-        Self::Misfit(text)
+        Self::SchemaMismatch(text)
     }
 }
 
@@ -49,7 +49,7 @@ impl From<DataError> for DatasetProblem {
             | DataError::Empty
             | DataError::PartLacksColumn { .. }
             | DataError::Malformed(_) => Self::Unreadable(text),
-            _ => Self::Misfit(text),
+            _ => Self::SchemaMismatch(text),
         }
     }
 }
@@ -61,14 +61,14 @@ impl From<DatasetProblem> for Deferral {
                 let detail = RefusalDetail::DatasetUnreadable;
                 (Refusal::with_detail(RefusalCode::SchemaMismatch, detail), local)
             }
-            DatasetProblem::Misfit(local) => (does_not_fit(), local),
+            DatasetProblem::SchemaMismatch(local) => (schema_mismatch(), local),
         };
         Self { local, ..public.into() }
     }
 }
 
 /// The data from which a job's vectors are computed.
-pub(super) enum Input {
+pub(super) enum JobInput {
     /// The job's records and their trainer.
     Records {
         /// The records.
@@ -85,18 +85,18 @@ pub(super) enum Input {
     Rows(Table),
 }
 
-impl Input {
+impl JobInput {
     /// Reads a job's dataset and returns it with its version. `hidden` lists the columns that no query may read.
     /// `trainer` is the job's trainer if its creation has already started.
     pub(super) fn read(
-        setup: &Setup,
+        setup: &EngineSetup,
         source: &DatasetSource,
-        (job, trainer): (&Job, Option<NewTrainer>),
+        (job, trainer): (&Job, Option<TrainerHandle>),
         hidden: &[String],
     ) -> Result<(Self, String), Deferral> {
         let spec = job.spec();
         if let Some(query) = spec.query.as_ref().filter(|query| query.analysis.is_some()) {
-            let (table, version) = of_one_version(source, || {
+            let (table, version) = read_consistently(source, || {
                 let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
                 (source.read_analysis)(query, hidden, &mut rng)
             })?;
@@ -104,10 +104,10 @@ impl Input {
             return Ok((Self::Rows(table.at_agency(agency.unwrap_or_default())), version));
         }
         if let Some(query) = &spec.query {
-            let (sums, version) = count(setup, source, (job, query), hidden)?;
+            let (sums, version) = compute_query_sums(setup, source, (job, query), hidden)?;
             return Ok((Self::Sums(sums), version));
         }
-        let trainer = trainer.unwrap_or_else(|| NewTrainer::of(setup, spec)).wait();
+        let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, spec)).wait();
         if let Err(MakeTrainerError::MissingFile(problem)) = &trainer {
             let short: String = job.hash().to_string().chars().take(12).collect();
             return Err(Deferral::model_missing(format!(
@@ -124,9 +124,9 @@ impl Input {
     }
 
     /// Reloads a dataset that has changed, and returns the new version.
-    pub(super) fn read_again(
+    pub(super) fn reload(
         &mut self,
-        setup: &Setup,
+        setup: &EngineSetup,
         source: &DatasetSource,
         job: &Job,
         hidden: &[String],
@@ -147,18 +147,18 @@ impl Input {
 /// Loads the records according to the job's data specification.
 fn load(source: &DatasetSource, job: &Job) -> Result<(Dataset, String), DatasetProblem> {
     let spec = job.data_spec();
-    of_one_version(source, || (source.load)(&spec))
+    read_consistently(source, || (source.load)(&spec))
 }
 
 /// Computes a query's sums over the whole table.
-fn count(
-    setup: &Setup,
+fn compute_query_sums(
+    setup: &EngineSetup,
     source: &DatasetSource,
     (job, query): (&Job, &QuerySpec),
     hidden: &[String],
 ) -> Result<(Zeroizing<Vec<i64>>, String), DatasetProblem> {
     let release = job.plan().main().release();
-    of_one_version(source, || {
+    read_consistently(source, || {
         let grid = release.and_then(Release::grid);
         let grid = grid.ok_or_else(|| "the query's release has no grid".to_owned())?;
         let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
@@ -167,7 +167,7 @@ fn count(
 }
 
 /// Reads a dataset and returns the result with the version that was read.
-fn of_one_version<T>(
+fn read_consistently<T>(
     source: &DatasetSource,
     mut read: impl FnMut() -> Result<T, DatasetProblem>,
 ) -> Result<(T, String), DatasetProblem> {
@@ -175,7 +175,7 @@ fn of_one_version<T>(
     let version =
         || (source.version)().map_err(|error| DatasetProblem::Unreadable(error.to_string()));
     let mut before = version()?;
-    for _ in 0..READINGS {
+    for _ in 0..MAX_READ_ATTEMPTS {
         // Only the file, header or specification can cause a failure, so an offer cannot be used to probe a record.
         // The details of a mismatch still stay at the agency.
         let found = match read() {

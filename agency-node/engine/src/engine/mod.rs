@@ -14,13 +14,13 @@ mod constant_time;
 mod ending;
 mod error;
 mod exact;
-mod held;
 mod hello;
 mod input;
 mod job;
 mod model;
 mod permission;
 mod published_limits;
+mod slots;
 mod studies;
 mod trainer;
 pub mod unmasked;
@@ -44,19 +44,19 @@ use tributary_wire::session::{
 };
 
 use crate::audit::Event;
-use crate::book::{Book, BookError};
+use crate::budget_ledger::{BudgetError, BudgetLedger};
 use crate::consent::{Consent, Decision, PeerRow, VersionError};
 use crate::policy::Policy;
 
 pub use error::{AgencyModelError, MakeTrainerError};
 pub use input::DatasetProblem;
-pub use job::history::StoredCheckpoint;
+pub use job::checkpoints::StoredCheckpoint;
 pub use job::{ActiveJob, job_cost};
 pub use model::AgencyModel;
-pub use trainer::{MadeTrainer, NewTrainer, TrainerFactory};
+pub use trainer::{TrainerFactory, TrainerHandle, TrainerResult};
 
 /// The engine's configuration and dependencies.
-pub struct Setup {
+pub struct EngineSetup {
     /// This agency's name.
     pub agency: String,
     /// Key that signs protocol messages.
@@ -119,48 +119,52 @@ pub type DatasetVersion = Box<dyn Fn() -> Result<String, VersionError> + Send>;
 
 /// The state machine of one node.
 pub struct Engine {
-    setup: Setup,
-    book: Book,
+    setup: EngineSetup,
+    ledger: BudgetLedger,
     /// The jobs in progress.
-    jobs: held::Held,
+    jobs: slots::JobSlots,
     /// Accepted queries that are waiting for other agencies.
     postponed: Vec<Box<ActiveJob>>,
     /// Stored jobs that cannot be resumed. No other training job is accepted until the operator resolves them.
-    stuck: Vec<Stuck>,
+    stuck: Vec<StuckJob>,
     /// The agency's stewards, decisions and pinned keys.
     consent: Consent,
     /// Offers that wait for an approval, a permitted hour or a trainer.
-    waiting: Vec<admission::offer::Waiting>,
+    waiting: Vec<admission::offer::PendingOffer>,
     /// The trainer being created for an otherwise acceptable offer, with the job's hash.
-    trainer: Option<([u8; 32], NewTrainer)>,
+    trainer: Option<([u8; 32], TrainerHandle)>,
     /// Jobs from earlier sessions that are still waiting and have not been offered in this session.
-    earlier: BTreeSet<[u8; 32]>,
+    earlier_requests: BTreeSet<[u8; 32]>,
     /// Distinguishes this process from a copy of the node that runs elsewhere.
-    process: Option<[u8; 16]>,
+    process_id: Option<[u8; 16]>,
     /// The published dataset cards as canonical text, by dataset.
     cards: BTreeMap<String, String>,
     /// Datasets that no new job may use. Their sources remain available while a running job needs them.
     retired: BTreeSet<String>,
     /// Datasets that no job may use any more.
     withdrawals: Vec<Withdrawal>,
-    refusals: admission::refusals::Refusals,
-    told_studies: studies::ToldStudies,
+    offer_limiter: admission::rate_limit::OfferLimiter,
+    study_replies: studies::StudyReplies,
     /// The limits that were sent to the aggregator in this session, by dataset.
-    told_limits: BTreeMap<String, tributary_job::catalogue::Limits>,
+    published_limits: BTreeMap<String, tributary_job::catalogue::Limits>,
 }
 
 /// A stored job that cannot be resumed.
-struct Stuck {
+struct StuckJob {
     job: [u8; 32],
     /// As [`StoredJob::dataset`].
     dataset: Option<String>,
-    /// As [`StoredJob::keeps`].
-    keeps: bool,
+    /// As [`StoredJob::keeps_tensors`].
+    keeps_tensors: bool,
 }
 
-impl Stuck {
+impl StuckJob {
     fn new(stored: &StoredJob) -> Self {
-        Self { job: stored.hash(), dataset: stored.dataset(), keeps: stored.keeps() }
+        Self {
+            job: stored.hash(),
+            dataset: stored.dataset(),
+            keeps_tensors: stored.keeps_tensors(),
+        }
     }
 }
 
@@ -179,11 +183,11 @@ impl Now {
 #[derive(Debug)]
 pub enum Output {
     /// Make durable before anything that follows.
-    Persist(Record),
+    Persist(StateChange),
     /// Send to the aggregator.
     Send(FromNode),
     /// Send the messages of an upload one by one, as fast as the connection takes them, then call
-    /// [`Engine::uploaded`]. The upload's charge precedes it, which the driver should verify.
+    /// [`Engine::confirm_upload`]. The upload's charge precedes it, which the driver should verify.
     Upload {
         /// The job's hash.
         job: [u8; 32],
@@ -198,9 +202,9 @@ pub enum Output {
 
 /// A state change that must survive a crash.
 #[derive(Debug)]
-pub enum Record {
+pub enum StateChange {
     /// An entry of the budget ledger.
-    Book(Entry),
+    Ledger(Entry),
     /// An accepted job with its budget ledger entry, to be stored atomically.
     Accepted {
         /// The ledger entry, or `None` if the ledger already has it.
@@ -225,7 +229,7 @@ pub enum Record {
         secret: Secret,
     },
     /// An epoch's start that this node is about to answer.
-    Answered {
+    EpochAnswered {
         /// The job's hash, hex.
         job: String,
         /// Epoch and restart.
@@ -285,7 +289,7 @@ pub enum Record {
         /// Description of how the job ended.
         outcome: String,
         /// Whether the client state is this agency's part of the model, and is kept for the operator.
-        keeps: bool,
+        keeps_tensors: bool,
     },
     /// A job that waits for an approval.
     Requested {
@@ -357,19 +361,19 @@ pub struct StoredJob {
 impl StoredJob {
     /// The job's hash.
     pub fn hash(&self) -> [u8; 32] {
-        tributary_job::JobHash::of(self.manifest.as_bytes()).0
+        tributary_job::JobHash::from_canonical(self.manifest.as_bytes()).0
     }
 
     /// Returns whether the model has personalised tensors, which stay at this node after the job ends.
-    pub fn keeps(&self) -> bool {
+    pub fn keeps_tensors(&self) -> bool {
         let manifest = Manifest::from_canonical(&self.manifest);
         manifest.is_ok_and(|manifest| !manifest.spec.training.personal.is_empty())
     }
 
     /// Returns whether the job is a query.
-    pub fn is_question(&self) -> bool {
+    pub fn is_query(&self) -> bool {
         let manifest = Manifest::from_canonical(&self.manifest);
-        manifest.is_ok_and(|manifest| manifest.spec.is_question())
+        manifest.is_ok_and(|manifest| manifest.spec.is_query())
     }
 
     /// Its dataset; `None` if the manifest cannot be read.
@@ -385,24 +389,24 @@ pub struct ResumeError(error::RestoreError);
 
 impl Engine {
     /// An engine without a job.
-    pub fn new(setup: Setup, book: Book) -> Self {
+    pub fn new(setup: EngineSetup, ledger: BudgetLedger) -> Self {
         Self {
             setup,
-            book,
-            jobs: held::Held::default(),
+            ledger,
+            jobs: slots::JobSlots::default(),
             postponed: Vec::new(),
             stuck: Vec::new(),
             consent: Consent::default(),
             waiting: Vec::new(),
             trainer: None,
-            earlier: BTreeSet::new(),
-            process: None,
+            earlier_requests: BTreeSet::new(),
+            process_id: None,
             cards: BTreeMap::new(),
             retired: BTreeSet::new(),
             withdrawals: Vec::new(),
-            refusals: admission::refusals::Refusals::default(),
-            told_studies: studies::ToldStudies::default(),
-            told_limits: BTreeMap::new(),
+            offer_limiter: admission::rate_limit::OfferLimiter::default(),
+            study_replies: studies::StudyReplies::default(),
+            published_limits: BTreeMap::new(),
         }
     }
 
@@ -410,15 +414,15 @@ impl Engine {
     /// change.
     pub fn set_consent(&mut self, consent: Consent) {
         if self.consent != consent {
-            self.told_studies.look_again();
+            self.study_replies.invalidate();
         }
         self.consent = consent;
     }
 
     /// Sets the identifier that distinguishes this process from a copy of the node: its start time in Unix
     /// milliseconds, and 8 random bytes.
-    pub fn set_process(&mut self, process: [u8; 16]) {
-        self.process = Some(process);
+    pub fn set_process_id(&mut self, process: [u8; 16]) {
+        self.process_id = Some(process);
     }
 
     /// Replaces the policy. It also applies to running jobs from their next step.
@@ -426,7 +430,7 @@ impl Engine {
         // The machine's settings are not in the policy file.
         let policy = Policy { machine: self.setup.policy.machine, ..policy };
         self.setup.policy = policy;
-        self.told_studies.look_again();
+        self.study_replies.invalidate();
         self.recheck_policy();
     }
 
@@ -434,7 +438,7 @@ impl Engine {
     fn recheck_policy(&mut self) {
         for job in self.jobs.iter_mut().chain(self.postponed.iter_mut().map(Box::as_mut)) {
             let refusal = self.setup.policy.check(&job.job).err();
-            job.obstacles.objection = refusal.map(|refusal| refusal.to_string());
+            job.obstacles.policy_violation = refusal.map(|refusal| refusal.to_string());
         }
     }
 
@@ -451,7 +455,7 @@ impl Engine {
                 self.recheck_policy();
             }
             Err(problem) => {
-                self.stuck.push(Stuck::new(stored));
+                self.stuck.push(StuckJob::new(stored));
                 return Err(ResumeError(problem));
             }
         }
@@ -459,8 +463,8 @@ impl Engine {
     }
 
     /// Returns the budget ledger.
-    pub fn book(&self) -> &Book {
-        &self.book
+    pub fn ledger(&self) -> &BudgetLedger {
+        &self.ledger
     }
 
     /// Applies the budget ledger entries and dataset changes made by a command. Running jobs keep the records that they
@@ -468,14 +472,14 @@ impl Engine {
     ///
     /// # Errors
     /// Fails if the entries do not extend the engine's ledger. The engine must not be used afterwards.
-    pub fn take_changes(
+    pub fn apply_external_changes(
         &mut self,
         entries: &[Entry],
         datasets: BTreeMap<String, DatasetSource>,
-    ) -> Result<(), BookError> {
-        self.book.catch_up(entries)?;
+    ) -> Result<(), BudgetError> {
+        self.ledger.catch_up(entries)?;
         self.setup.datasets.extend(datasets);
-        self.told_studies.look_again();
+        self.study_replies.invalidate();
         Ok(())
     }
 
@@ -488,7 +492,7 @@ impl Engine {
         let manifest = Manifest::from_canonical(&stored.manifest);
         let name = manifest.map_or_else(|_| "?".to_owned(), |manifest| manifest.spec.name);
         let mut out = Vec::new();
-        self.end_here(now, stored.hash(), &name, outcome.to_owned(), &mut out);
+        self.end_job_locally(now, stored.hash(), &name, outcome.to_owned(), &mut out);
         out
     }
 
@@ -503,9 +507,9 @@ impl Engine {
     }
 
     /// Returns whether a restart would cause no more than a short absence. It would end an accepted query.
-    pub fn may_step_aside(&self) -> bool {
-        self.jobs.iter().all(ActiveJob::is_quiet)
-            && self.jobs.question.is_none()
+    pub fn can_restart(&self) -> bool {
+        self.jobs.iter().all(ActiveJob::is_idle)
+            && self.jobs.query.is_none()
             && self.postponed.is_empty()
     }
 
@@ -537,17 +541,19 @@ impl Engine {
                 refused.code, refused.text
             ))),
             ToNode::Idle { text } => out.push(Output::Note(format!("sitting out: {text}"))),
-            ToNode::JobOffer(offer) => self.offered(now, &offer, &mut out),
-            ToNode::Secagg(frame) => self.secagg(now, &frame, &mut out),
-            ToNode::StateChunk(chunk) => self.state_chunk(&chunk, &mut out),
+            ToNode::JobOffer(offer) => self.handle_offer(now, &offer, &mut out),
+            ToNode::Secagg(frame) => self.handle_secagg(now, &frame, &mut out),
+            ToNode::StateChunk(chunk) => self.handle_state_chunk(&chunk, &mut out),
             ToNode::JobEnd(end) => {
-                self.in_slot(&end.job, |engine| engine.ended(now, &end, &mut out));
+                self.with_job_in_slot(&end.job, |engine| {
+                    engine.handle_job_end(now, &end, &mut out)
+                });
             }
-            ToNode::Checkpoint(checkpoint) => self.checkpoint(&checkpoint, &mut out),
+            ToNode::Checkpoint(checkpoint) => self.handle_checkpoint(&checkpoint, &mut out),
             ToNode::CardRequest { dataset } => self.send_card(dataset, &mut out),
-            ToNode::StudyOffer(offer) => self.study_offered(now, &offer, &mut out),
+            ToNode::StudyOffer(offer) => self.handle_study_offer(now, &offer, &mut out),
             // The session has already checked this against the budget ledger.
-            ToNode::KnownBook(_) => {}
+            ToNode::KnownLedger(_) => {}
         }
         for job in self.jobs.iter_mut() {
             job.prepare_noise(&self.setup.randomness);
@@ -558,33 +564,33 @@ impl Engine {
     /// Reports that all messages of a job's latest [`Output::Upload`] were passed to the connection. The returned
     /// outputs must be persisted. If this is never called, because of a crash or disconnection, the attempt remains
     /// charged.
-    pub fn uploaded(&mut self, now: &Now, job: [u8; 32]) -> Vec<Output> {
+    pub fn confirm_upload(&mut self, now: &Now, job: [u8; 32]) -> Vec<Output> {
         let mut out = Vec::new();
         if let Some(active) = self.jobs.get_mut(&job) {
-            active.uploaded(now, &self.setup, &mut self.book, &mut out);
+            active.confirm_upload(now, &self.setup, &mut self.ledger, &mut out);
         }
         out
     }
 
     /// Passes a state chunk to the jobs that await it as their initial state, or otherwise to its own job.
-    fn state_chunk(&mut self, chunk: &session::StateChunk, out: &mut Vec<Output>) {
+    fn handle_state_chunk(&mut self, chunk: &session::StateChunk, out: &mut Vec<Output>) {
         let mut is_awaited = false;
         for job in &mut self.jobs.training {
-            if job.lacks_start() && job.starts_from(&chunk.job) {
-                job.start_chunk(chunk, out);
+            if job.lacks_initial_state() && job.starts_from(&chunk.job) {
+                job.handle_initial_chunk(chunk, out);
                 is_awaited = true;
             }
         }
         if let Some(job) = self.jobs.get_mut(&chunk.job).filter(|_| !is_awaited) {
-            job.state_chunk(chunk, out);
-            job.compare_with_book(&self.book, out);
+            job.handle_state_chunk(chunk, out);
+            job.compare_with_ledger(&self.ledger, out);
         }
     }
 
-    fn secagg(&mut self, now: &Now, frame: &Secagg, out: &mut Vec<Output>) {
+    fn handle_secagg(&mut self, now: &Now, frame: &Secagg, out: &mut Vec<Output>) {
         let hash = &frame.job;
-        self.take_up(hash);
-        self.jobs.heard_of(hash);
+        self.activate_query(hash);
+        self.jobs.mark_latest(hash);
         let Some(job) = self.jobs.get_mut(hash) else {
             out.push(Output::Note("a frame for a job this node is not in; ignored".into()));
             return;
@@ -593,7 +599,7 @@ impl Engine {
             Ok(message) => message,
             Err(error) => {
                 let text = format!("a frame that cannot be read: {error}");
-                job.report(ReportCode::ProtocolFault, &text, out);
+                job.report_failure(ReportCode::ProtocolFault, &text, out);
                 return;
             }
         };
@@ -606,39 +612,44 @@ impl Engine {
             ServerMessage::EpochStart(_)
             | ServerMessage::EpochHellos(_)
             | ServerMessage::EpochPeers(_)
-            | ServerMessage::EpochKems(_) => job.epoch_message(&self.setup, message, out),
-            ServerMessage::RoundStart(start) if job.lacks_start() => {
+            | ServerMessage::EpochKems(_) => job.handle_epoch_message(&self.setup, message, out),
+            ServerMessage::RoundStart(start) if job.lacks_initial_state() => {
                 let (number, code) =
                     ((start.view.round, start.view.attempt), ReportCode::StateMissing);
-                job.report_of(number, code, "this node does not have the job's initial model", out);
+                job.report_attempt_failure(
+                    number,
+                    code,
+                    "this node does not have the job's initial model",
+                    out,
+                );
             }
             ServerMessage::RoundStart(start) => {
-                job.start_round(&self.setup, &self.book, start, out);
+                job.start_round(&self.setup, &self.ledger, start, out);
             }
-            message => job.round_message(now, &self.setup, &mut self.book, message, out),
+            message => job.handle_round_message(now, &self.setup, &mut self.ledger, message, out),
         }
     }
 
-    fn ended(&mut self, now: &Now, end: &session::JobEnd, out: &mut Vec<Output>) {
+    fn handle_job_end(&mut self, now: &Now, end: &session::JobEnd, out: &mut Vec<Output>) {
         let mut outcome = released::outcome_text(end.outcome, &end.text.to_string());
         // This includes requests from before this process started, which are not in memory.
         self.close_request(end.job, outcome.clone(), out);
-        let earlier = self.earlier.remove(&end.job);
+        let earlier = self.earlier_requests.remove(&end.job);
         let before = self.waiting.len();
         self.waiting.retain(|waiting| waiting.hash != end.job);
         if earlier || self.waiting.len() < before {
             out.push(Output::Note(format!("a waiting job has ended: {outcome}")));
-            if self.refusals.may_note(now) {
+            if self.offer_limiter.admit_event(now) {
                 let (job, outcome) = (hex::encode(end.job), outcome.clone());
                 out.push(Output::Audit(Event::JobEnded { job, outcome }));
             }
         }
         let name = match self.jobs.get(&end.job) {
             Some(job) => {
-                if let Some(why) = job.contradicts(end) {
+                if let Some(why) = job.completion_conflict(end) {
                     out.push(Output::Note(why.clone()));
                     outcome = format!("stopped, and not completed as the aggregator says: {why}");
-                } else if job.missed_the_end(end) {
+                } else if job.missed_final_rounds(end) {
                     outcome += "; this node did not see the last rounds and cannot check that";
                 }
                 job.manifest().spec.name.clone()
@@ -650,11 +661,11 @@ impl Engine {
             }
             None => return,
         };
-        self.end_here(now, end.job, &name, outcome, out);
+        self.end_job_locally(now, end.job, &name, outcome, out);
     }
 }
 
-/// Builds a refusal or deferral of an offer. [`ActiveJob::accepted`] builds the acceptance.
+/// Builds a refusal or deferral of an offer. [`ActiveJob::acceptance`] builds the acceptance.
 fn reply(job: [u8; 32], answer: session::JobAnswer) -> Output {
     Output::Send(FromNode::JobReply(JobReply { job, answer, source: None }))
 }

@@ -18,7 +18,7 @@ pub struct AgencyModel {
     pub job: Job,
     /// The newest certified state that this agency has.
     pub state: ModelState,
-    /// All parameters, in the order of [`Plan::whole`](tributary_job::Plan::whole).
+    /// All parameters, in the order of [`Plan::full_layout`](tributary_job::Plan::full_layout).
     pub parameters: Vec<f32>,
     certificate: Vec<u8>,
 }
@@ -28,7 +28,11 @@ impl AgencyModel {
     ///
     /// # Errors
     /// Fails if they do not match the job's personalised tensors.
-    pub fn simulated(job: &Job, state: &ModelState, own: &[f32]) -> Result<Self, AgencyModelError> {
+    pub fn from_simulation(
+        job: &Job,
+        state: &ModelState,
+        own: &[f32],
+    ) -> Result<Self, AgencyModelError> {
         let whole = job.plan().personal.as_ref().and_then(|p| p.join(state.released(), own));
         let parameters = whole.ok_or(AgencyModelError::TensorsMismatch)?;
         Ok(Self { job: job.clone(), state: state.clone(), parameters, certificate: Vec::new() })
@@ -38,7 +42,7 @@ impl AgencyModel {
     ///
     /// # Errors
     /// If there is no certified round yet, or the agency's own tensors are not here any more.
-    pub fn of(stored: &StoredJob) -> Result<Self, AgencyModelError> {
+    pub fn from_stored(stored: &StoredJob) -> Result<Self, AgencyModelError> {
         let job = Job::from_canonical(&stored.manifest)?;
         let (state, certificate) =
             stored.state.as_ref().ok_or(AgencyModelError::NoCertifiedRound)?;
@@ -84,6 +88,6 @@ impl AgencyModel {
             metadata.insert(KEY_FROM_JOB.to_owned(), start.job.clone());
         }
         metadata.extend(simulation_mark(&self.job));
-        Ok(encode_model(plan.whole(), &self.parameters, &metadata)?)
+        Ok(encode_model(plan.full_layout(), &self.parameters, &metadata)?)
     }
 }

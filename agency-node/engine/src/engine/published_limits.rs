@@ -13,11 +13,11 @@ impl Engine {
     /// The frame that tells the aggregator of the limits, if they have changed since the last one of this session.
     pub fn limits_news(&mut self, now: &Now) -> Option<FromNode> {
         let limits = self.published_limits(now);
-        if limits == self.told_limits {
+        if limits == self.published_limits {
             return None;
         }
         let json = serde_json::to_vec(&limits).ok()?;
-        self.told_limits = limits;
+        self.published_limits = limits;
         Some(FromNode::Limits(json))
     }
 
@@ -58,12 +58,13 @@ impl Engine {
     }
 
     fn budget_of(&self, dataset: &str, now: &Now) -> Option<Budget> {
-        let (policy, account) = (&self.setup.policy, self.book.account(dataset)?);
+        let (policy, account) = (&self.setup.policy, self.ledger.account(dataset)?);
         let remaining = policy.publish_budget.then(|| {
             let (share, unreserved_share) =
                 account.remaining_shares(policy.max_epsilon_per_year, now.time());
-            let own = self.book.account_of(dataset);
-            let is_shared = self.book.shared().values().any(|shared| Some(shared.as_str()) == own);
+            let own = self.ledger.account_name(dataset);
+            let is_shared =
+                self.ledger.shared().values().any(|shared| Some(shared.as_str()) == own);
             Remaining { share, unreserved_share, is_shared }
         });
         Some(Budget { epsilon: account.limit.epsilon, delta: account.limit.delta, remaining })

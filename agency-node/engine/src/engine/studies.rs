@@ -12,54 +12,61 @@ use tributary_secagg::Digest;
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, StudyAnswer, StudyOffer, StudyReply};
 
-use super::{Engine, Now, Output, Record};
+use super::{Engine, Now, Output, StateChange};
 use crate::audit::{self, Event};
 use crate::consent::VersionError;
 use crate::consent::projects::charters;
-use crate::consent::studies::{end_of, terms_of};
-use crate::consent::{AGGREGATOR, Consent, Decision, MAX_WAITING, Standing, StudyCase, standing};
+use crate::consent::studies::{read_terms, study_end};
+use crate::consent::{
+    AGGREGATOR, Consent, Decision, MAX_WAITING, StudyCase, StudyStatus, study_status,
+};
 use crate::engine::error::StudyOfferError;
 
 /// Maximum number of undecided studies if the policy requires no approval, in which case few of them need a steward.
-const MAX_UNASKED: usize = 10 * MAX_WAITING;
+const MAX_OPEN_WITHOUT_APPROVAL: usize = 10 * MAX_WAITING;
 
 /// Maximum number of retained studies that ended before the agency decided about them.
 const MAX_ENDED: usize = MAX_WAITING;
 
 /// The study replies that were sent to the aggregator in this session.
 #[derive(Debug, Default)]
-pub(super) struct ToldStudies {
+pub(super) struct StudyReplies {
     /// The latest reply for each study. `None` marks a reply sent without a policy, which is repeated once a policy is
     /// loaded.
     answers: BTreeMap<[u8; 32], Option<StudyReply>>,
     /// The hour in which all replies were last rechecked. Empty if something has changed since.
-    hour: String,
+    last_full_check: String,
     /// The time at which approved studies were last rechecked, in steps of ten seconds.
-    moment: String,
+    last_approved_check: String,
     /// Whether the aggregator has offered a study. Earlier versions offer none, and end the session if they receive a
     /// reply.
-    knows_studies: bool,
+    aggregator_supports_studies: bool,
 }
 
-impl ToldStudies {
+impl StudyReplies {
     /// Schedules a recheck of all replies. Without this call, a changed file is noticed within seconds if it voids an
     /// approval, and within an hour if it restores one, because checking may require reading the file.
-    pub(super) fn look_again(&mut self) {
-        self.hour.clear();
+    pub(super) fn invalidate(&mut self) {
+        self.last_full_check.clear();
     }
 
     /// Resets the state for a new session, in which every study is offered again.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.answers.clear();
-        self.knows_studies = false;
+        self.aggregator_supports_studies = false;
     }
 }
 
 impl Engine {
     /// Stores and answers an offered study. An invalid offer, or one for other agencies, gets no reply.
-    pub(super) fn study_offered(&mut self, now: &Now, offer: &StudyOffer, out: &mut Vec<Output>) {
-        if !std::mem::replace(&mut self.told_studies.knows_studies, true) {
-            self.answer_unasked_studies(now, out);
+    pub(super) fn handle_study_offer(
+        &mut self,
+        now: &Now,
+        offer: &StudyOffer,
+        out: &mut Vec<Output>,
+    ) {
+        if !std::mem::replace(&mut self.study_replies.aggregator_supports_studies, true) {
+            self.answer_unoffered_studies(now, out);
         }
         let hash = study_digest(&offer.study);
         let study = match self.read_study(now, offer) {
@@ -86,7 +93,7 @@ impl Engine {
             }
             // A second charter could undo a refusal or raise the agreed epsilon. A charter that the agency has decided
             // about is never deleted.
-            if let Some(project) = study.charter_of()
+            if let Some(project) = study.charter_project()
                 && let Some((first, _)) = charters(&self.consent, project, &study.dataset).first()
             {
                 out.push(Output::Note(format!(
@@ -103,10 +110,10 @@ impl Engine {
                 )));
                 return out.push(reply(StudyAnswer::Waits));
             }
-            self.keep_study(now, (hash.to_string(), offer), study.clone(), out);
+            self.store_study(now, (hash.to_string(), offer), study.clone(), out);
         }
         let answer = self.study_answer(now, hash.0, &study);
-        if !is_known && self.refusals.may_note(now) {
+        if !is_known && self.offer_limiter.admit_event(now) {
             out.push(Output::Audit(Event::StudyOffered {
                 study: study_event(hash.to_string(), &study),
                 aggregator_key: self.setup.aggregator.fingerprint(),
@@ -115,7 +122,7 @@ impl Engine {
                     .is_some_and(|reply| reply.answer == StudyAnswer::Terms),
             }));
         }
-        self.tell_of_study(answer, out);
+        self.send_study_reply(answer, out);
     }
 
     /// Handles the aggregator's notice that a study ended early. Regardless of earlier decisions, no job runs under it
@@ -152,7 +159,7 @@ impl Engine {
         let is_decided = decided.is_some();
         self.consent.decide(&study, decision.clone());
         // The end of a project also ends its studies.
-        self.told_studies.look_again();
+        self.study_replies.invalidate();
         let forgotten = self.forget_ended_studies();
         if !forgotten.is_empty() {
             out.push(Output::Note(format!(
@@ -161,8 +168,8 @@ impl Engine {
                 forgotten.len()
             )));
         }
-        out.push(Output::Persist(Record::StudyEnded { study, decision, forgotten }));
-        if is_decided || self.refusals.may_note(now) {
+        out.push(Output::Persist(StateChange::StudyEnded { study, decision, forgotten }));
+        if is_decided || self.offer_limiter.admit_event(now) {
             out.push(Output::Audit(event));
         }
     }
@@ -182,45 +189,45 @@ impl Engine {
         ended.sort_unstable();
         ended.truncate(ended.len().saturating_sub(MAX_ENDED));
         let forgotten: Vec<String> = ended.into_iter().map(|(_, hash)| hash).collect();
-        forgotten.iter().for_each(|hash| self.consent.forget(hash));
+        forgotten.iter().for_each(|hash| self.consent.forget_study(hash));
         forgotten
     }
 
     /// Answers studies of datasets that are not on offer any more: the aggregator does not offer them again.
-    fn answer_unasked_studies(&mut self, now: &Now, out: &mut Vec<Output>) {
+    fn answer_unoffered_studies(&mut self, now: &Now, out: &mut Vec<Output>) {
         let gone = |(hash, study): (&String, &Study)| {
             let is_gone = !self.setup.datasets.contains_key(&study.dataset);
             let hash = Digest::from_hex(hash).ok().filter(|_| is_gone && !is_over(study, now))?;
             self.study_answer(now, hash.0, study)
         };
         let answers: Vec<_> = self.consent.studies.iter().filter_map(gone).collect();
-        answers.into_iter().for_each(|answer| self.tell_of_study(Some(answer), out));
+        answers.into_iter().for_each(|answer| self.send_study_reply(Some(answer), out));
     }
 
     /// Rechecks all studies of this session if anything has changed, and otherwise the approved ones. Sends the replies
     /// that differ.
-    pub(super) fn answer_studies_again(&mut self, now: &Now, out: &mut Vec<Output>) {
+    pub(super) fn refresh_study_replies(&mut self, now: &Now, out: &mut Vec<Output>) {
         // `2026-01-01T00`: the hour of an RFC 3339 time.
         let hour = now.0.get(..13).unwrap_or_default();
-        let all = self.told_studies.hour != hour;
-        hour.clone_into(&mut self.told_studies.hour);
+        let all = self.study_replies.last_full_check != hour;
+        hour.clone_into(&mut self.study_replies.last_full_check);
         // `2026-01-01T00:00:0`.
         let moment = now.0.get(..18).unwrap_or_default();
-        let approved = self.told_studies.moment != moment;
-        moment.clone_into(&mut self.told_studies.moment);
+        let approved = self.study_replies.last_approved_check != moment;
+        moment.clone_into(&mut self.study_replies.last_approved_check);
         let seconds = now.time().map_or(0, |now| now.unix_timestamp().max(0).unsigned_abs());
-        let known = |(hash, told): (&[u8; 32], &Option<StudyReply>)| {
+        let known = |(hash, sent): (&[u8; 32], &Option<StudyReply>)| {
             let study = self.consent.studies.get(&hex::encode(hash))?;
-            let has_ended = told.as_ref().is_some_and(|told| (1..=seconds).contains(&told.until));
-            let is_approved = |told: &StudyReply| told.answer == StudyAnswer::Approved;
-            let looks = approved && told.as_ref().is_some_and(is_approved);
-            if !all && ((!has_ended && !looks) || is_over(study, now)) {
+            let has_ended = sent.as_ref().is_some_and(|sent| (1..=seconds).contains(&sent.until));
+            let is_approved = |sent: &StudyReply| sent.answer == StudyAnswer::Approved;
+            let is_due = approved && sent.as_ref().is_some_and(is_approved);
+            if !all && ((!has_ended && !is_due) || is_over(study, now)) {
                 return None;
             }
-            self.study_answer(now, *hash, study).filter(|answer| Some(answer) != told.as_ref())
+            self.study_answer(now, *hash, study).filter(|answer| Some(answer) != sent.as_ref())
         };
-        let changed: Vec<_> = self.told_studies.answers.iter().filter_map(known).collect();
-        changed.into_iter().for_each(|answer| self.tell_of_study(Some(answer), out));
+        let changed: Vec<_> = self.study_replies.answers.iter().filter_map(known).collect();
+        changed.into_iter().for_each(|answer| self.send_study_reply(Some(answer), out));
     }
 
     /// Returns the reply for a study, or `None` if it has expired, which both sides can determine.
@@ -240,38 +247,40 @@ impl Engine {
             agency: &self.setup.agency,
             hash: &hex::encode(hash),
             study,
-            terms: &terms_of(&self.cards, dataset),
+            terms: &read_terms(&self.cards, dataset),
             now: now.time(),
             dataset_version: &version,
             with_networks: false,
         };
-        match standing(&self.setup.policy.approval, &self.consent, &case) {
+        match study_status(&self.setup.policy.approval, &self.consent, &case) {
             // Without a policy no job runs, even under an approved study.
-            Standing::Approved { .. } | Standing::Unreadable { .. }
+            StudyStatus::Approved { .. } | StudyStatus::Unreadable { .. }
                 if self.missing_policy().is_some() =>
             {
                 reply(StudyAnswer::Waits, 0)
             }
             // The approval stands while the dataset is unreadable. That problem is reported for each job.
-            Standing::Approved { until, .. } | Standing::Unreadable { until, .. } => {
+            StudyStatus::Approved { until, .. } | StudyStatus::Unreadable { until, .. } => {
                 reply(StudyAnswer::Approved, until.unix_timestamp().max(1).unsigned_abs())
             }
-            Standing::Waits(_) => reply(StudyAnswer::Waits, 0),
-            Standing::Refused(_) => {
+            StudyStatus::Pending(_) => reply(StudyAnswer::Waits, 0),
+            StudyStatus::Refused(_) => {
                 let message = Text::clipped(self.consent.refusal_message(case.hash));
                 Some(StudyReply { study: hash, answer: StudyAnswer::Refused, until: 0, message })
             }
-            Standing::Excluded(_) => reply(StudyAnswer::Terms, 0),
-            Standing::Over(_) => None,
+            StudyStatus::Excluded(_) => reply(StudyAnswer::Terms, 0),
+            StudyStatus::Expired(_) => None,
         }
     }
 
-    fn tell_of_study(&mut self, answer: Option<StudyReply>, out: &mut Vec<Output>) {
+    fn send_study_reply(&mut self, answer: Option<StudyReply>, out: &mut Vec<Output>) {
         if let Some(answer) = answer {
-            let (study, said) = (hex::encode(answer.study), answer.answer);
-            out.push(Output::Note(format!("study {study}: the reply to the aggregator is {said}")));
-            let told = Some(answer.clone()).filter(|_| self.missing_policy().is_none());
-            self.told_studies.answers.insert(answer.study, told);
+            let (study, status) = (hex::encode(answer.study), answer.answer);
+            out.push(Output::Note(format!(
+                "study {study}: the reply to the aggregator is {status}"
+            )));
+            let sent = Some(answer.clone()).filter(|_| self.missing_policy().is_none());
+            self.study_replies.answers.insert(answer.study, sent);
             out.push(Output::Send(FromNode::StudyReply(answer)));
         }
     }
@@ -286,13 +295,17 @@ impl Engine {
     /// Returns whether there is room for another undecided study. One requester may use at most half, so that others
     /// can still submit.
     fn has_room(&self, now: &Now, new: &Study) -> bool {
-        let most = if self.setup.policy.approval.required { MAX_WAITING } else { MAX_UNASKED };
+        let max_open = if self.setup.policy.approval.required {
+            MAX_WAITING
+        } else {
+            MAX_OPEN_WITHOUT_APPROVAL
+        };
         let open = |(hash, study): &(&String, &Study)| {
             !self.consent.decisions.contains_key(*hash) && !is_over(study, now)
         };
         let open: Vec<_> = self.consent.studies.iter().filter(open).collect();
-        let theirs = open.iter().filter(|(_, study)| study.asked.by == new.asked.by).count();
-        open.len() < most && theirs < most / 2
+        let by_requester = open.iter().filter(|(_, study)| study.asked.by == new.asked.by).count();
+        open.len() < max_open && by_requester < max_open / 2
     }
 
     fn read_study(&self, now: &Now, offer: &StudyOffer) -> Result<Study, StudyOfferError> {
@@ -312,20 +325,20 @@ impl Engine {
             return Err(StudyOfferError::FromFuture(study.asked.on));
         }
         match is_over(&study, now) {
-            true => Err(StudyOfferError::Over(study.until)),
+            true => Err(StudyOfferError::Expired(study.until)),
             false => Ok(study),
         }
     }
 
     /// Persists a study and adds it to the consent state.
-    fn keep_study(
+    fn store_study(
         &mut self,
         now: &Now,
         (hash, offer): (String, &StudyOffer),
         study: Study,
         out: &mut Vec<Output>,
     ) {
-        out.push(Output::Persist(Record::StudyOffered {
+        out.push(Output::Persist(StateChange::StudyOffered {
             study: hash.clone(),
             text: String::from_utf8_lossy(&offer.study).into_owned(),
             until: study.until.clone(),
@@ -333,7 +346,7 @@ impl Engine {
         }));
         if study.charter {
             // The project's studies may have been offered before the project itself.
-            self.told_studies.look_again();
+            self.study_replies.invalidate();
         }
         self.consent.studies.insert(hash, study);
     }
@@ -343,7 +356,7 @@ impl Engine {
 fn study_event(hash: String, study: &Study) -> audit::event::Study {
     audit::event::Study {
         hash,
-        title: match study.charter_of() {
+        title: match study.charter_project() {
             Some(project) => format!("project {project}: {}", study.title),
             None => study.title.clone(),
         },
@@ -355,6 +368,6 @@ fn study_event(hash: String, study: &Study) -> audit::event::Study {
 }
 
 fn is_over(study: &Study, now: &Now) -> bool {
-    let (now, end) = (now.time(), end_of(study));
+    let (now, end) = (now.time(), study_end(study));
     now.zip(end).is_none_or(|(now, end)| now >= end)
 }

@@ -9,43 +9,43 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{Job, JobSpec};
 use tributary_training::Trainer;
 
-use super::{Engine, Setup};
+use super::{Engine, EngineSetup};
 use crate::engine::error::MakeTrainerError;
 use crate::policy::Policy;
 
 /// The result of creating a trainer.
-pub type MadeTrainer = Result<Box<dyn Trainer>, MakeTrainerError>;
+pub type TrainerResult = Result<Box<dyn Trainer>, MakeTrainerError>;
 
 /// Creates, or starts creating, a trainer for a model and its data under the current policy.
-pub type TrainerFactory = Box<dyn Fn(&ModelSpec, &DataSpec, &Policy) -> NewTrainer + Send>;
+pub type TrainerFactory = Box<dyn Fn(&ModelSpec, &DataSpec, &Policy) -> TrainerHandle + Send>;
 
 /// A trainer that is ready or still being created.
-pub enum NewTrainer {
+pub enum TrainerHandle {
     /// Creation has finished.
-    Made(MadeTrainer),
+    Ready(TrainerResult),
     /// A thread is creating the trainer.
-    Awaited(JoinHandle<MadeTrainer>),
+    Loading(JoinHandle<TrainerResult>),
 }
 
-impl NewTrainer {
+impl TrainerHandle {
     /// Starts creating the trainer for a job.
-    pub(super) fn of(setup: &Setup, spec: &JobSpec) -> Self {
+    pub(super) fn for_job(setup: &EngineSetup, spec: &JobSpec) -> Self {
         (setup.trainers)(&spec.model, &spec.data, &setup.policy)
     }
 
     /// Returns whether creation has finished.
-    fn is_made(&self) -> bool {
+    fn is_ready(&self) -> bool {
         match self {
-            Self::Made(_) => true,
-            Self::Awaited(thread) => thread.is_finished(),
+            Self::Ready(_) => true,
+            Self::Loading(thread) => thread.is_finished(),
         }
     }
 
     /// Blocks until creation has finished.
-    pub(super) fn wait(self) -> MadeTrainer {
+    pub(super) fn wait(self) -> TrainerResult {
         match self {
-            Self::Made(made) => made,
-            Self::Awaited(thread) => thread.join().unwrap_or(Err(MakeTrainerError::Panicked)),
+            Self::Ready(result) => result,
+            Self::Loading(thread) => thread.join().unwrap_or(Err(MakeTrainerError::Panicked)),
         }
     }
 }
@@ -53,38 +53,38 @@ impl NewTrainer {
 impl Engine {
     /// Returns whether a job's trainer is ready. The first call starts creating it. Only one trainer is created at a
     /// time, because a base model needs much memory.
-    pub(super) fn has_trainer(&mut self, job: &Job) -> bool {
+    pub(super) fn poll_trainer(&mut self, job: &Job) -> bool {
         let hash = job.hash().0;
         if job.spec().query.is_some() {
             return true;
         }
         match &self.trainer {
-            Some((of, trainer)) if *of == hash => return trainer.is_made(),
-            Some((_, trainer)) if !trainer.is_made() => return false,
+            Some((owner, trainer)) if *owner == hash => return trainer.is_ready(),
+            Some((_, trainer)) if !trainer.is_ready() => return false,
             _ => {}
         }
-        let trainer = NewTrainer::of(&self.setup, job.spec());
-        let is_made = trainer.is_made();
+        let trainer = TrainerHandle::for_job(&self.setup, job.spec());
+        let is_ready = trainer.is_ready();
         self.trainer = Some((hash, trainer));
-        is_made
+        is_ready
     }
 
     /// Returns whether any trainer is being created.
-    pub(super) fn makes_trainer(&self) -> bool {
-        self.trainer.as_ref().is_some_and(|(_, trainer)| !trainer.is_made())
+    pub(super) fn is_loading_trainer(&self) -> bool {
+        self.trainer.as_ref().is_some_and(|(_, trainer)| !trainer.is_ready())
     }
 
     /// Removes and returns the trainer that was created for a job.
-    pub(super) fn take_trainer(&mut self, job: &Job) -> Option<NewTrainer> {
-        self.trainer.take_if(|(of, _)| *of == job.hash().0).map(|(_, trainer)| trainer)
+    pub(super) fn take_trainer(&mut self, job: &Job) -> Option<TrainerHandle> {
+        self.trainer.take_if(|(owner, _)| *owner == job.hash().0).map(|(_, trainer)| trainer)
     }
 
     /// Drops a finished trainer if its job has ended, or is waiting for an approval or a permitted hour, which may take
     /// days.
-    pub(super) fn forget_trainer(&mut self) {
+    pub(super) fn drop_unused_trainer(&mut self) {
         let waits = |job: &[u8; 32]| {
             self.waiting.iter().any(|waiting| waiting.hash == *job && waiting.lacks_trainer())
         };
-        _ = self.trainer.take_if(|(job, trainer)| trainer.is_made() && !waits(job));
+        _ = self.trainer.take_if(|(job, trainer)| trainer.is_ready() && !waits(job));
     }
 }

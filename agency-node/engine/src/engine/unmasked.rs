@@ -12,7 +12,7 @@ use tributary_training::Trainer;
 use super::exact;
 use super::job::samplers;
 use crate::contribution::ContributionError;
-use crate::contribution::{self, Attempt};
+use crate::contribution::{self, AttemptContext};
 use crate::policy::Refusal;
 
 /// A job whose agencies mask nothing.
@@ -25,7 +25,7 @@ pub struct UnmaskedJob {
 /// One agency's inputs to a round.
 pub struct Agency<'a> {
     /// The agency's roster index.
-    pub place: usize,
+    pub roster_index: usize,
     /// The agency's signing key, which seeds all randomness in a round without noise.
     pub identity: &'a Identity,
     /// Its records.
@@ -75,7 +75,7 @@ impl UnmaskedJob {
     ///
     /// # Errors
     /// Returns errors of the sampler or the trainer.
-    pub fn addend(
+    pub fn compute_addend(
         &self,
         operation: &OperationPlan,
         (state, hash): (&ModelState, &Digest),
@@ -86,18 +86,18 @@ impl UnmaskedJob {
         let plan = self.job.plan();
         let (mut rng, noise) = randomness;
         if operation.release().is_none() && operation.version.repeats_exact_rounds() {
-            rng = exact::randomness(exact::seed(agency.identity, &self.job.hash(), hash));
+            rng = exact::randomness(exact::round_seed(agency.identity, &self.job.hash(), hash));
         }
         let sampler = operation.release().map(Release::sampler).transpose();
         let sampler = sampler?.zip(noise);
         let noise = sampler
             .map(|(sampler, mut rng)| sampler.prepare(operation.vector_len as usize, &mut rng));
         let training_rounds_before = plan.schedule.trained_in(state.completed);
-        let attempt = Attempt {
-            job: Some((&self.job, agency.place)),
+        let attempt = AttemptContext {
+            job: Some((&self.job, agency.roster_index)),
             ..(operation, training_rounds_before).into()
         };
-        let made = contribution::vector(
+        let made = contribution::compute_vector(
             attempt,
             agency.data,
             trainer,

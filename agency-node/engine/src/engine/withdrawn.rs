@@ -5,7 +5,7 @@
 
 use tributary_wire::session::{RefusalCode, Withdrawal};
 
-use super::{Engine, Now, Output, StoredJob, Stuck};
+use super::{Engine, Now, Output, StoredJob, StuckJob};
 use crate::engine::admission::deferral::Deferral;
 use crate::policy::Refusal;
 
@@ -34,9 +34,9 @@ impl Engine {
 
     /// Ends a job that was in progress when the process ended, and whose dataset is withdrawn: its file may be gone.
     pub fn end_withdrawn(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
-        if !stored.is_question() {
+        if !stored.is_query() {
             // The agency's part of the model is kept, as for every finished job.
-            self.stuck.push(Stuck::new(stored));
+            self.stuck.push(StuckJob::new(stored));
         }
         self.end_stored(now, stored, OUTCOME)
     }
@@ -47,7 +47,7 @@ impl Engine {
         let stuck =
             self.stuck.iter().filter(|stuck| stuck.dataset.as_ref().is_some_and(is_withdrawn));
         for job in stuck.map(|stuck| stuck.job).collect::<Vec<_>>() {
-            self.end_here(now, job, "that could not be resumed", OUTCOME.to_owned(), out);
+            self.end_job_locally(now, job, "that could not be resumed", OUTCOME.to_owned(), out);
         }
     }
 }

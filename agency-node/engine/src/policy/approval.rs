@@ -158,7 +158,7 @@ impl Automatic {
         let allowed = |kind: &Operation| match &self.operations {
             Some(operations) => operations.contains(kind),
             // The policy may predate queries and fairness rounds.
-            None => !kind.answers() && !kind.compares_groups(),
+            None => !kind.is_query() && !kind.compares_groups(),
         };
         releases.iter().all(allowed)
             && self.datasets.contains(&spec.dataset)

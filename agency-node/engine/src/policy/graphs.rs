@@ -17,7 +17,7 @@ impl Policy {
 
     /// Whether a job's network is one of the policy's `graphs`. A model whose family is known here needs no entry.
     pub fn lists_network(&self, spec: &JobSpec) -> bool {
-        let Some(network) = spec.model.family().own_network() else { return true };
+        let Some(network) = spec.model.family().custom_network() else { return true };
         let hash = network.hash();
         self.graphs.iter().flatten().any(|listed| *listed == hash)
     }
@@ -28,7 +28,7 @@ impl Policy {
     /// The rule that it breaks.
     pub(super) fn check_network(&self, job: &Job) -> Result<(), Refusal> {
         let spec = job.spec();
-        let Some(network) = spec.model.family().own_network() else { return Ok(()) };
+        let Some(network) = spec.model.family().custom_network() else { return Ok(()) };
         let refuse = |why: &str| {
             let text = format!("graph {}{why}", network.hash());
             Err(Refusal::new(RefusalCode::PolicyOperation, text))

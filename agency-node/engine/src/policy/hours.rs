@@ -9,7 +9,7 @@ use time::{Duration, OffsetDateTime, Weekday};
 use super::error::HoursError;
 
 /// Minutes of a day.
-const DAY: u16 = 24 * 60;
+const MINUTES_PER_DAY: u16 = 24 * 60;
 
 /// A time window in UTC. If `to` is not after `from`, the window extends into the next day.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -37,12 +37,12 @@ impl TryFrom<Fields> for Hours {
     type Error = HoursError;
 
     fn try_from(fields: Fields) -> Result<Self, HoursError> {
-        let days = fields.days.iter().map(|d| day(d)).collect::<Result<Vec<_>, _>>()?;
+        let days = fields.days.iter().map(|d| parse_weekday(d)).collect::<Result<Vec<_>, _>>()?;
         if days.is_empty() {
             return Err(HoursError::NoDays);
         }
-        let (from, to) = (minute(&fields.from)?, minute(&fields.to)?);
-        if from == to || from == DAY {
+        let (from, to) = (parse_time_of_day(&fields.from)?, parse_time_of_day(&fields.to)?);
+        if from == to || from == MINUTES_PER_DAY {
             return Err(HoursError::EmptySpan { from: fields.from, to: fields.to });
         }
         Ok(Self { days, from, to })
@@ -63,19 +63,19 @@ impl Hours {
 }
 
 /// Whether rounds may run at a time. No window means at any time.
-pub fn open(windows: &[Hours], at: OffsetDateTime) -> bool {
+pub fn is_permitted(windows: &[Hours], at: OffsetDateTime) -> bool {
     windows.is_empty() || windows.iter().any(|window| window.contains(at))
 }
 
 /// When rounds may run next, to the minute; `None` if never.
 pub fn next_opening(windows: &[Hours], at: OffsetDateTime) -> Option<OffsetDateTime> {
     let minute = at.replace_second(0).and_then(|at| at.replace_nanosecond(0)).ok()?;
-    let within_a_week = 0..=i64::from(DAY) * 7 + 1;
+    let within_a_week = 0..=i64::from(MINUTES_PER_DAY) * 7 + 1;
     let times = within_a_week.filter_map(|i| minute.checked_add(Duration::minutes(i)));
-    times.into_iter().find(|time| open(windows, *time))
+    times.into_iter().find(|time| is_permitted(windows, *time))
 }
 
-fn day(text: &str) -> Result<Weekday, HoursError> {
+fn parse_weekday(text: &str) -> Result<Weekday, HoursError> {
     Ok(match text {
         "mon" => Weekday::Monday,
         "tue" => Weekday::Tuesday,
@@ -89,7 +89,7 @@ fn day(text: &str) -> Result<Weekday, HoursError> {
 }
 
 /// Parses `HH:MM`, up to `24:00`, as minutes since midnight.
-fn minute(text: &str) -> Result<u16, HoursError> {
+fn parse_time_of_day(text: &str) -> Result<u16, HoursError> {
     let wrong = || HoursError::Time(text.to_owned());
     let (hours, minutes) = text.split_once(':').ok_or_else(wrong)?;
     let digits = |s: &str| s.len() == 2 && s.bytes().all(|b| b.is_ascii_digit());
@@ -99,7 +99,7 @@ fn minute(text: &str) -> Result<u16, HoursError> {
     let hours: u16 = hours.parse().map_err(|_| wrong())?;
     let minutes: u16 = minutes.parse().map_err(|_| wrong())?;
     let total = hours * 60 + minutes;
-    if minutes < 60 && total <= DAY { Ok(total) } else { Err(wrong()) }
+    if minutes < 60 && total <= MINUTES_PER_DAY { Ok(total) } else { Err(wrong()) }
 }
 
 #[cfg(test)]
@@ -134,9 +134,9 @@ mod tests {
             // 20:30 in a zone two hours ahead is 18:30 in UTC.
             ("2026-01-02T20:30:00+02:00", false),
         ] {
-            assert_eq!(open(&night, at(time)), inside, "{time}");
+            assert_eq!(is_permitted(&night, at(time)), inside, "{time}");
         }
-        assert!(open(&[], at("2026-01-02T12:00:00Z")), "no window, no bound");
+        assert!(is_permitted(&[], at("2026-01-02T12:00:00Z")), "no window, no bound");
         let next = next_opening(&night, at("2026-01-03T07:00:30Z")).unwrap();
         assert_eq!(next, at("2026-01-09T20:00:00Z"));
     }

@@ -229,12 +229,12 @@ impl Refusal {
 impl Policy {
     /// Returns the configured number of threads, limited by the policy.
     pub fn threads(&self, configured: NonZeroUsize) -> NonZeroUsize {
-        self.max_threads.map_or(configured, |most| configured.min(most))
+        self.max_threads.map_or(configured, |max| configured.min(max))
     }
 
     /// Bytes that the sums of all training threads but the first may take, besides what [`resources::memory_mib`]
     /// estimates: a quarter of what a job may need.
-    pub fn bytes_of_further_threads(&self) -> u64 {
+    pub fn extra_thread_bytes(&self) -> u64 {
         (self.max_memory_mib << 20) / 4
     }
 
@@ -282,7 +282,7 @@ impl Policy {
     }
 
     /// Returns warnings for the operator about settings that block all jobs or rely on trust.
-    pub fn remarks(&self) -> Vec<&'static str> {
+    pub fn warnings(&self) -> Vec<&'static str> {
         let mut remarks = Vec::new();
         if self.roster == RosterTrust::Aggregator {
             remarks.push(
@@ -327,9 +327,9 @@ impl Policy {
         if !self.modes.contains(&spec.privacy.mode) {
             return refuse(RefusalCode::PolicyMode, format!("mode {}", spec.privacy.mode.name()));
         }
-        let (is, least) = (job.manifest().version, self.min_manifest_version);
-        if is < least {
-            let text = format!("manifest version {is}, at least {least}");
+        let (version, minimum) = (job.manifest().version, self.min_manifest_version);
+        if version < minimum {
+            let text = format!("manifest version {version}, at least {minimum}");
             return refuse(RefusalCode::PolicyMode, text);
         }
         self.check_model(job)?;
@@ -358,8 +358,9 @@ impl Policy {
             return refuse(RefusalCode::PolicyCollusion, text);
         }
         if f64::from(t.corrupt) < self.min_corrupt_fraction * f64::from(t.n) - 1e-9 {
-            let least = self.min_corrupt_fraction;
-            let text = format!("allows for {} of {}, at least a share of {least}", t.corrupt, t.n);
+            let minimum = self.min_corrupt_fraction;
+            let text =
+                format!("allows for {} of {}, at least a share of {minimum}", t.corrupt, t.n);
             return refuse(RefusalCode::PolicyCollusion, text);
         }
         if spec.privacy.mode.is_private() && spec.privacy.delta > self.max_delta {
@@ -396,7 +397,7 @@ impl Policy {
     /// # Errors
     /// The first rule that it breaks.
     pub fn check_model(&self, job: &Job) -> Result<(), Refusal> {
-        let family = job.spec().model.policy_word();
+        let family = job.spec().model.policy_name();
         if job.spec().query.is_none() && !self.model_families.iter().any(|f| f == family) {
             return Err(Refusal::new(
                 RefusalCode::PolicyOperation,
@@ -414,7 +415,7 @@ impl Policy {
     pub fn check_size(&self, job: &Job) -> Result<(), Refusal> {
         let (spec, plan) = (job.spec(), job.plan());
         let refuse = |text: String| Err(Refusal::new(RefusalCode::PolicyOperation, text));
-        let parameters = plan.whole().total() as u64;
+        let parameters = plan.full_layout().total() as u64;
         if parameters > self.max_parameters {
             let text = format!("{parameters} parameters, at most {}", self.max_parameters);
             return refuse(text);
@@ -432,7 +433,7 @@ impl Policy {
         if spec.query.is_some() && sums > self.max_cells {
             return refuse(format!("{sums} sums, at most {}", self.max_cells));
         }
-        let memory = resources::most_memory_mib(job, self);
+        let memory = resources::peak_memory_mib(job, self);
         if memory > self.max_memory_mib {
             return refuse(format!("{memory} MiB of memory, at most {}", self.max_memory_mib));
         }

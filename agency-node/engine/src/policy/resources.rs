@@ -11,7 +11,7 @@ use tributary_job::family::Memory;
 use tributary_job::query::{Column, QuerySpec, Tally};
 use tributary_job::spec::{FeatureSpec, JobSpec};
 use tributary_training::ReferenceTrainer;
-use tributary_training::trainer::KEPT_BYTES;
+use tributary_training::trainer::MAX_CACHE_BYTES;
 
 use super::Policy;
 
@@ -19,33 +19,33 @@ use super::Policy;
 /// momentum of the state and of the next one (16), the clipped sum in f64 (8), the drawn noise (8), the
 /// rounded vector (8), the masked one (4), the published sum (4), the encoded state and its copy on the
 /// way to disk (16).
-const PER_COORDINATE: u64 = 64;
+const BYTES_PER_COORDINATE: u64 = 64;
 
 /// Bytes per cell of a table in memory, counted twice for the time in which it is read.
-const PER_CELL: u64 = 8;
+const BYTES_PER_CELL: u64 = 8;
 
 /// Approximate multiply-adds per second of one thread.
-const MULTIPLY_ADDS: f64 = 4e9;
+const MULTIPLY_ADDS_PER_SECOND: f64 = 4e9;
 
 /// Cost of computing one value of a simple function, in multiply-adds.
-const PER_NUMBER: f64 = 4.0;
+const MULTIPLY_ADDS_PER_VALUE: f64 = 4.0;
 
 /// Approximate fixed overhead of one libtorch operation, in seconds.
-const PER_OPERATION: f64 = 1e-5;
+const SECONDS_PER_OPERATION: f64 = 1e-5;
 
 /// Memory of an idle process, including libtorch, in bytes.
-const BASE: u64 = 256 << 20;
+const BASE_BYTES: u64 = 256 << 20;
 
 /// Bytes on disk per parameter: parameter and momentum, once in the database, once in its log, once
 /// while the log is written back.
 const DISK_PER_PARAMETER: u64 = 3 * 8;
 
-/// Bytes in memory per parameter for each further vector of a state ([`further`]): in the state, in the next one,
-/// encoded and its copy.
-const PER_FURTHER: u64 = 16;
+/// Bytes in memory per parameter for each further vector of a state ([`extra_state_vectors`]): in the state, in the
+/// next one, encoded and its copy.
+const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
 
 /// Bytes on disk per parameter for each additional state vector, which is also stored three times.
-const DISK_PER_FURTHER: u64 = 3 * 4;
+const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
 
 /// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's, and its pending
 /// update.
@@ -56,48 +56,51 @@ const DISK_PER_CONTROL: u64 = 3 * 12;
 const MEMORY_PER_CONTROL: u64 = 40;
 
 /// Bytes per text column for the cache of distinct values while a query is computed.
-const TEXTS: u64 = 4 << 20;
+const TEXT_CACHE_BYTES: u64 = 4 << 20;
 
 /// Bytes per person while a query is computed: an entry in a hash table that is less than half full after growing, plus
 /// the smaller table that it replaces.
-const PER_PERSON: u64 = 120;
+const BYTES_PER_PERSON: u64 = 120;
 
 /// Bytes per retained row, table of sums and summed number: 8 bytes, doubled while the list grows.
-const PER_KEPT: u64 = 16;
+const BYTES_PER_RETAINED_VALUE: u64 = 16;
 
 /// Maximum slots allocated per row when several rows of a person count. Capacity doubles, and earlier allocations
 /// remain.
-const PLACES: u64 = 4;
+const SLOTS_PER_ROW: u64 = 4;
 
 /// Estimates a job's memory in MiB, rounded up, at a node with `declared_records` records.
 pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let (spec, plan) = (job.spec(), job.plan());
     if let Some(query) = &spec.query {
         // An analysis keeps the sum of every round, as integers and as real numbers, in two states at a time.
-        let kept = if plan.is_analysis { 32 * u64::from(plan.rounds) } else { 0 };
-        let sums = u64::from(plan.main().vector_len).saturating_mul(PER_COORDINATE + kept);
-        return mib(sums.saturating_add(counting(query, declared_records)).saturating_add(BASE));
+        let retained = if plan.is_analysis { 32 * u64::from(plan.rounds) } else { 0 };
+        let sums =
+            u64::from(plan.main().vector_len).saturating_mul(BYTES_PER_COORDINATE + retained);
+        return mib(sums
+            .saturating_add(query_bytes(query, declared_records))
+            .saturating_add(BASE_BYTES));
     }
     // Evaluation vectors are short for every model.
-    let long = plan.releases().filter(|planned| !planned.operation.measures());
+    let long = plan.releases().filter(|planned| !planned.operation.is_evaluation());
     // A round's vector may be shorter than the model.
     let coordinates = long.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
     let coordinates = coordinates.max(plan.layout.total() as u64);
-    let cells = columns(spec).saturating_mul(declared_records);
+    let cells = values_per_row(spec).saturating_mul(declared_records);
     let control = plan.main().local_steps.map_or(0, |_| MEMORY_PER_CONTROL);
-    let each = PER_COORDINATE + control + further(job) * PER_FURTHER;
+    let each = BYTES_PER_COORDINATE + control + extra_state_vectors(job) * MEMORY_PER_EXTRA_VECTOR;
     // Personalised tensors are in no vector, but are part of the trained model.
     let own = plan.personal.as_ref().map_or(0, |personal| personal.own().total() as u64);
     let vectors = (coordinates + own).saturating_mul(each);
-    let cells = cells.saturating_mul(PER_CELL);
+    let cells = cells.saturating_mul(BYTES_PER_CELL);
     mib(vectors
         .saturating_add(cells)
-        .saturating_add(model(spec, declared_records, policy))
-        .saturating_add(BASE))
+        .saturating_add(training_bytes(spec, declared_records, policy))
+        .saturating_add(BASE_BYTES))
 }
 
 /// Estimates a job's memory at the agency that declares the most records.
-pub fn most_memory_mib(job: &Job, policy: &Policy) -> u64 {
+pub fn peak_memory_mib(job: &Job, policy: &Policy) -> u64 {
     let declared = job.manifest().roster.iter().map(|entry| entry.declared_records).max();
     memory_mib(job, declared.unwrap_or(0), policy)
 }
@@ -105,9 +108,9 @@ pub fn most_memory_mib(job: &Job, policy: &Policy) -> u64 {
 /// Estimates the single-core seconds of one training round at a node with `declared_records` records. Returns `None`
 /// for models whose operations are not counted. The backward pass costs twice as much as the forward pass. Frozen
 /// layers are computed once per record, so the estimate is for the first rounds, which are the slowest.
-pub fn seconds_a_round(job: &Job, declared_records: u64) -> Option<f64> {
+pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
     let spec = job.spec();
-    let network = spec.model.family().own_network()?;
+    let network = spec.model.family().custom_network()?;
     let [effort, once] = network.efforts();
     let declared = declared_records as f64;
     let records = match (spec.training.local, job.plan().main().local_steps) {
@@ -115,71 +118,78 @@ pub fn seconds_a_round(job: &Job, declared_records: u64) -> Option<f64> {
         (Some(local), None) => f64::from(local.epochs) * declared,
         (None, _) => spec.privacy.sampling_rate * declared,
     };
-    let computed = effort.multiply_adds as f64 + PER_NUMBER * effort.numbers as f64;
-    let begun = PER_OPERATION * effort.operations as f64 / f64::from(network.microbatch);
-    let frozen = once.multiply_adds as f64 + PER_NUMBER * once.numbers as f64;
-    let frozen = frozen / MULTIPLY_ADDS + PER_OPERATION * once.operations as f64;
-    Some(3.0 * records * (computed / MULTIPLY_ADDS + begun) + records.min(declared) * frozen)
+    let computed = effort.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * effort.numbers as f64;
+    let overhead = SECONDS_PER_OPERATION * effort.operations as f64 / f64::from(network.microbatch);
+    let frozen = once.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * once.numbers as f64;
+    let frozen = frozen / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * once.operations as f64;
+    Some(
+        3.0 * records * (computed / MULTIPLY_ADDS_PER_SECOND + overhead)
+            + records.min(declared) * frozen,
+    )
 }
 
 /// Returns the memory for computing a query, apart from its sums. An SQL query streams rows without keeping them.
-fn counting(query: &QuerySpec, declared_records: u64) -> u64 {
+fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
     let texts = query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
-    let texts = texts.count() as u64 * TEXTS;
+    let texts = texts.count() as u64 * TEXT_CACHE_BYTES;
     if query.analysis.is_some() {
         // An analysis keeps every row, and the end of each unit. With persons the rows are copied once more, and ranked.
-        let row = (query.columns.len() as u64 + 2) * PER_KEPT;
-        let row = if query.person.is_some() { 2 * row + PER_PERSON } else { row };
+        let row = (query.columns.len() as u64 + 2) * BYTES_PER_RETAINED_VALUE;
+        let row = if query.person.is_some() { 2 * row + BYTES_PER_PERSON } else { row };
         return texts.saturating_add(declared_records.saturating_mul(row));
     }
     let Some(person) = &query.person else { return texts };
-    let kept = |tally: &Tally| {
+    let retained = |tally: &Tally| {
         let columns: BTreeSet<_> = tally.moments.iter().flat_map(|sums| &sums.columns).collect();
-        (1 + columns.len() as u64) * PER_KEPT
+        (1 + columns.len() as u64) * BYTES_PER_RETAINED_VALUE
     };
-    let kept: u64 = query.tables.iter().map(kept).sum();
+    let retained: u64 = query.tables.iter().map(retained).sum();
     // Take the worse case: one person per row, or several rows per person.
-    let alone = PER_PERSON + kept;
-    let each = if person.records == 1 { alone } else { alone.max(PER_PERSON / 2 + PLACES * kept) };
+    let alone = BYTES_PER_PERSON + retained;
+    let each = if person.records == 1 {
+        alone
+    } else {
+        alone.max(BYTES_PER_PERSON / 2 + SLOTS_PER_ROW * retained)
+    };
     texts.saturating_add(declared_records.saturating_mul(each))
 }
 
 /// Returns the additional memory for training, as the model family reports it.
-fn model(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64 {
-    let Memory { microbatch, frozen, kept_per_record } =
+fn training_bytes(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64 {
+    let Memory { microbatch, frozen, cached_per_record: kept_per_record } =
         policy.machine.memory((&spec.model, &spec.data), Some(policy.allowed_model_types()));
     let microbatch = microbatch.unwrap_or_else(|| {
         let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
         ReferenceTrainer::new(&spec.model, inputs, outputs).bytes_per_thread()
     });
-    let kept = kept_per_record.saturating_mul(declared_records).min(KEPT_BYTES);
-    microbatch.saturating_add(frozen).saturating_add(kept)
+    let retained = kept_per_record.saturating_mul(declared_records).min(MAX_CACHE_BYTES);
+    microbatch.saturating_add(frozen).saturating_add(retained)
 }
 
 /// Mebibytes that a job's state takes on disk, rounded up.
 pub fn disk_mib(job: &Job) -> u64 {
     let plan = job.plan();
     let control = plan.main().local_steps.map_or(0, |_| DISK_PER_CONTROL);
-    let each = DISK_PER_PARAMETER + control + further(job) * DISK_PER_FURTHER;
-    mib((plan.whole().total() as u64).saturating_mul(each))
+    let each = DISK_PER_PARAMETER + control + extra_state_vectors(job) * DISK_PER_EXTRA_VECTOR;
+    mib((plan.full_layout().total() as u64).saturating_mul(each))
 }
 
 /// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like
 /// optimisers, and the best model so far if the job keeps it.
-fn further(job: &Job) -> u64 {
+fn extra_state_vectors(job: &Job) -> u64 {
     let keeps = job.plan().rules.is_some_and(|rules| rules.keep == Keep::Best);
     u64::from(keeps) + u64::from(job.spec().training.has_second_moment())
 }
 
 /// Values that a job keeps of a row: features or the tokens of a text, label with its duration, person, groups.
-fn columns(spec: &JobSpec) -> u64 {
+fn values_per_row(spec: &JobSpec) -> u64 {
     let width = |feature: &FeatureSpec| match feature {
         FeatureSpec::Block { count, .. } => u64::from(*count),
         FeatureSpec::Numeric { .. } | FeatureSpec::Category { .. } => 1,
     };
     let features: u64 = spec.data.features.iter().map(width).sum();
     let tokens = spec.data.text.as_ref().map_or(0, |text| u64::from(text.context) + 1);
-    let beside = spec.data.label.column_beside();
+    let beside = spec.data.label.auxiliary_column();
     let optional = [beside, spec.data.person_column.as_ref()];
     let groups = spec.data.groups.len() as u64;
     features + tokens + 1 + optional.into_iter().flatten().count() as u64 + groups

@@ -149,10 +149,10 @@ fn questions_run_where_they_are_named_and_within_their_bounds() {
     let mut policy = crate::fixtures::policy();
     policy.model_families.clear();
     assert_eq!(policy.check(&job), Ok(()));
-    assert!(!Policy::parse(EXAMPLE).unwrap().operations.iter().any(|kind| kind.answers()));
+    assert!(!Policy::parse(EXAMPLE).unwrap().operations.iter().any(|kind| kind.is_query()));
     type Change = fn(&mut Policy);
     let narrow: [(Change, &str); 4] = [
-        (|p| p.operations.retain(|kind| !kind.answers()), "operation query"),
+        (|p| p.operations.retain(|kind| !kind.is_query()), "operation query"),
         (|p| p.max_cells = 11, "12 sums, at most 11"),
         (|p| p.max_memory_mib = 256, "MiB of memory, at most 256"),
         (|p| p.modes = vec![PrivacyMode::None], "mode record"),
@@ -240,7 +240,7 @@ fn a_microbatch_of_a_transformer_takes_memory() {
 #[test]
 fn further_threads_may_take_a_quarter_of_what_a_job_may() {
     let policy = Policy { max_memory_mib: 8192, ..crate::fixtures::policy() };
-    assert_eq!(policy.bytes_of_further_threads(), 2 << 30);
+    assert_eq!(policy.extra_thread_bytes(), 2 << 30);
 }
 
 /// Without noise, a crafted network or crafted initial parameters could leak individual records into the sum.
@@ -251,7 +251,7 @@ fn networks_that_jobs_bring_run_where_they_may() {
     let exact = text.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
     let [private, exact] =
         [text, &exact].map(|text| job(tributary_job::JobSpec::from_toml(text).unwrap()));
-    let hash = private.spec().model.family().own_network().unwrap().hash();
+    let hash = private.spec().model.family().custom_network().unwrap().hash();
     let policy = |graphs: Option<Vec<String>>| Policy {
         datasets: vec!["visits".into()],
         model_families: vec!["graph".into()],
@@ -296,7 +296,7 @@ fn the_time_of_a_round_follows_from_the_steps_of_a_network() {
     // Convolutions of 32 and 64 filters and a map, forward and twice back, for a tenth of the records.
     let each = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
     let wanted = 3.0 * f64::from(each) * 1000.0 / 4e9;
-    let found = resources::seconds_a_round(&digits, 10_000).unwrap();
+    let found = resources::seconds_per_round(&digits, 10_000).unwrap();
     // The rest are simple functions and pools.
     assert!((1.0..1.3).contains(&(found / wanted)), "{found} {wanted}");
     // Time steps run sequentially, however small each one is.
@@ -304,10 +304,10 @@ fn the_time_of_a_round_follows_from_the_steps_of_a_network() {
     let text = job(tributary_job::JobSpec::from_toml(text).unwrap());
     let rate = text.spec().privacy.sampling_rate;
     let times = 3.0 * rate * 10_000.0 * 20.0 * 16.0 * 1e-5 / 32.0;
-    let found = resources::seconds_a_round(&text, 10_000).unwrap();
+    let found = resources::seconds_per_round(&text, 10_000).unwrap();
     assert!((1.0..1.5).contains(&(found / times)), "{found} {times}");
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
-    assert_eq!(resources::seconds_a_round(&federation.job, 10_000), None);
+    assert_eq!(resources::seconds_per_round(&federation.job, 10_000), None);
 }
 
 #[test]

@@ -20,7 +20,7 @@ const VERSION: u32 = 1;
 const ITERATIONS: u32 = 600_000;
 
 /// Accepted iteration counts in a file: high enough to be useful, and low enough to terminate.
-const BOUNDS: std::ops::RangeInclusive<u32> = 1000..=20_000_000;
+const ITERATION_RANGE: std::ops::RangeInclusive<u32> = 1000..=20_000_000;
 
 /// Minimum passphrase length, in bytes.
 pub const MIN_PASSPHRASE: usize = 12;
@@ -49,9 +49,7 @@ pub enum KeyFileError {
     #[error(transparent)]
     File(FileError),
     /// Other users can read the file.
-    #[error(
-        "{0}: `agency-node steward remove` revokes this key, and `steward add` makes another"
-    )]
+    #[error("{0}: `agency-node steward remove` revokes this key, and `steward add` makes another")]
     Exposed(FileError),
     /// Not a key file.
     #[error("{path} is not a steward's key file: {problem}")]
@@ -138,7 +136,7 @@ impl KeyFile {
     ///
     /// # Errors
     /// If others may read it, or it is not a key file.
-    pub fn look(path: &Path) -> Result<Self, KeyFileError> {
+    pub fn inspect(path: &Path) -> Result<Self, KeyFileError> {
         let fields =
             Fields::parse(&tributary_files::read_secret(path)?, &path.display().to_string())?;
         Ok(Self { name: fields.name.clone(), is_sealed: fields.sealed.is_some() })
@@ -201,10 +199,10 @@ impl StewardKey {
                 // Room for the tag: growing would leave a copy of the key behind.
                 let mut text = Zeroizing::new(Vec::with_capacity(document.len() + 64));
                 text.extend_from_slice(&document);
-                let key = key_of(passphrase, &salt, iterations)?;
-                let about = about(&fields.name, &fields.public);
+                let key = derive_key(passphrase, &salt, iterations)?;
+                let aad = associated_data(&fields.name, &fields.public);
                 let nonce = key
-                    .seal_in_place_append_tag(Aad::from(about), &mut *text)
+                    .seal_in_place_append_tag(Aad::from(aad), &mut *text)
                     .map_err(|_| KeyFileError::Library)?;
                 fields.sealed = Some(Sealed {
                     iterations,
@@ -226,7 +224,7 @@ impl StewardKey {
             }
             (None, Some(_), None) => return Err(KeyFileError::Sealed { path: path.to_owned() }),
             (None, Some(sealed), Some(passphrase)) => {
-                open(&fields, sealed, passphrase, &malformed, path)?
+                decrypt(&fields, sealed, passphrase, &malformed, path)?
             }
             _ => return Err(malformed("it must hold one key, sealed or plain")),
         };
@@ -239,30 +237,29 @@ impl StewardKey {
     }
 }
 
-fn open(
+fn decrypt(
     fields: &Fields,
     sealed: &Sealed,
     passphrase: &str,
     malformed: &dyn Fn(&str) -> KeyFileError,
     path: &str,
 ) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
-    if !BOUNDS.contains(&sealed.iterations) {
+    if !ITERATION_RANGE.contains(&sealed.iterations) {
         return Err(malformed("invalid number of iterations"));
     }
     let bytes = |text: &str| hex::decode(text).map_err(|_| malformed("not hex"));
     let nonce: [u8; 12] =
         bytes(&sealed.nonce)?.try_into().map_err(|_| malformed("invalid nonce length"))?;
-    let key = key_of(passphrase, &bytes(&sealed.salt)?, sealed.iterations)?;
+    let key = derive_key(passphrase, &bytes(&sealed.salt)?, sealed.iterations)?;
     let mut text = Zeroizing::new(bytes(&sealed.text)?);
-    let about = about(&fields.name, &fields.public);
-    let opened =
-        key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(about), &mut text);
+    let aad = associated_data(&fields.name, &fields.public);
+    let opened = key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut text);
     let length = opened.map_err(|_| KeyFileError::Passphrase { path: path.to_owned() })?.len();
     text.truncate(length);
     Ok(text)
 }
 
-fn key_of(
+fn derive_key(
     passphrase: &str,
     salt: &[u8],
     iterations: u32,
@@ -275,7 +272,7 @@ fn key_of(
 }
 
 /// Returns the associated data, which binds the name and public key to the encrypted key.
-fn about(name: &str, public: &str) -> Vec<u8> {
+fn associated_data(name: &str, public: &str) -> Vec<u8> {
     [b"tributary/steward-key/v1:", name.as_bytes(), b":", public.as_bytes()].concat()
 }
 
@@ -319,7 +316,7 @@ mod tests {
         let key = key();
         key.save(&path, None).unwrap();
         let looked = KeyFile { name: "jane".into(), is_sealed: false };
-        assert_eq!(KeyFile::look(&path).unwrap(), looked);
+        assert_eq!(KeyFile::inspect(&path).unwrap(), looked);
         let back = StewardKey::load(&path, None).unwrap();
         assert_eq!(back.identity.verifying_key(), key.identity.verifying_key());
         let text = std::fs::read_to_string(&path).unwrap();

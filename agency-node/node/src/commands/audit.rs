@@ -4,18 +4,18 @@ use std::path::PathBuf;
 
 use anyhow::ensure;
 use clap::Subcommand;
-use tributary_daemon::own_record::{OwnRecord, RecordCheck};
+use tributary_daemon::audit_check::{AuditLogCheck, LocalAuditLog};
 
-use super::Dir;
+use super::DataDirArg;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
-use crate::state::audit::{self, Checked};
+use crate::state::audit::{self, VerifiedAuditLog};
 
 /// Export, verify or recover the node's audit log.
 #[derive(Debug, Subcommand)]
 pub enum Audit {
     /// Print the hash-chained audit log as JSON lines, for an auditor or for safekeeping.
-    Export(Dir),
+    Export(DataDirArg),
     /// Verify the audit log's hash chain and signatures, and that it is not truncated.
     Verify {
         /// The data directory; may be left out for a file with --key.
@@ -40,7 +40,7 @@ pub enum Audit {
     /// stopped.
     Recover {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The reason for the loss.
         #[arg(long, value_name = "TEXT")]
         reason: String,
@@ -51,7 +51,7 @@ impl Audit {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Export(dir) => {
-                let storage = dir.open()?.storage_as_it_is().await?;
+                let storage = dir.open()?.storage_unchecked().await?;
                 if let Err(error) = storage.check_audit().await {
                     eprintln!("warning: {error}");
                 }
@@ -62,19 +62,19 @@ impl Audit {
                 let own = match (&data_dir, &key) {
                     (Some(dir), None) => {
                         let dir = DataDir::open(dir)?;
-                        let storage = dir.storage_as_it_is().await?;
+                        let storage = dir.storage_unchecked().await?;
                         if file.is_none() {
                             storage.check_audit().await?;
                         }
                         let key = dir.identity()?.verifying_key();
-                        Some(OwnRecord { key, lines: storage.audit_lines().await? })
+                        Some(LocalAuditLog { key, lines: storage.audit_lines().await? })
                     }
                     _ => None,
                 };
                 let what = file.as_ref().map(|file| file.display().to_string());
                 let what = what.unwrap_or_else(|| "the audit log".to_owned());
-                RecordCheck { file, key, head }.run(own, (&what, "node"), |lines, key, kept| {
-                    let Checked { head, gaps } = audit::check(lines, key, kept)?;
+                AuditLogCheck { file, key, head }.run(own, (&what, "node"), |lines, key, expected_head| {
+                    let VerifiedAuditLog { head, gaps } = audit::verify_log(lines, key, expected_head)?;
                     let remark = match gaps {
                         0 => String::new(),
                         _ => format!(
@@ -88,9 +88,9 @@ impl Audit {
                 ensure!(!reason.trim().is_empty(), "--reason: describe what happened");
                 let dir = dir.open()?;
                 let _lock = dir.lock("audit recover")?;
-                let storage = dir.storage_as_it_is().await?;
+                let storage = dir.storage_unchecked().await?;
                 let at = context::now(&storage).await?.0;
-                let lost = storage.record_gap(&at, &reason, &audit::operator()).await?;
+                let lost = storage.record_gap(&at, &reason, &audit::describe_account()).await?;
                 println!(
                     "the audit log continues; it records that entries up to {}:{} were lost",
                     lost.length, lost.hash

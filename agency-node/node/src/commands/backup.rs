@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::Subcommand;
-use tributary_daemon::data_dir::archive::{self, Contents, Part, Rule, StagingFolder};
+use tributary_daemon::data_dir::archive::{self, BackupPart, Contents, RestoreRule, StagingFolder};
 use tributary_ledger::Entry;
 use tributary_process::println_hint;
 
 use tributary_process::shell::quoted;
 
-use super::Dir;
-use crate::book::Book;
-use crate::commands::budget::book;
+use super::DataDirArg;
+use crate::budget_ledger::BudgetLedger;
+use crate::commands::budget::ledger;
 use crate::commands::support::context;
 use crate::config;
 use crate::consent::Decision;
-use crate::data_dir::{DataDir, PENDING};
+use crate::data_dir::{DataDir, RESTORE_PENDING_FILE};
 use crate::session::timestamp;
-use crate::state::anchor::{Anchor, AnchorError};
+use crate::state::ledger_head::{LedgerHeadError, LedgerHeadFile};
 use crate::state::lock::DirLock;
 use crate::state::storage::{self, Storage, StorageError};
 use crate::state::{audit, halt};
@@ -36,7 +36,7 @@ pub enum Backup {
     /// daemon may run meanwhile.
     Create {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The file to create; only its owner can read it.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
@@ -52,7 +52,7 @@ pub enum Backup {
         /// The backup.
         file: PathBuf,
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Folder with `signing-key.hex`, if it is neither in the backup nor in the directory.
         #[arg(long, value_name = "DIR")]
         keys: Option<PathBuf>,
@@ -98,34 +98,36 @@ impl Backup {
 
 /// Returns the files of a backup, in restore order. The head files of the budget ledger and audit log are excluded,
 /// because restoring them would make an older database appear up to date.
-fn parts(dir: &Path) -> [Part; 7] {
-    let part = |name, rule, secret| Part { name, path: dir.join(name), rule, secret };
+fn backup_files(dir: &Path) -> [BackupPart; 7] {
+    let part = |name, rule, secret| BackupPart { name, path: dir.join(name), rule, secret };
     [
-        part(storage::FILE, Rule::Absent, false),
-        part("policy.toml", Rule::Wins, false),
-        part("ca.pem", Rule::Wins, false),
-        part("chain.pem", Rule::Wins, true),
-        part("key.pem", Rule::Wins, true),
-        part("signing-key.hex", Rule::Same, true),
-        part(config::FILE, Rule::Wins, false),
+        part(storage::FILE, RestoreRule::MustBeAbsent, false),
+        part("policy.toml", RestoreRule::KeepExisting, false),
+        part("ca.pem", RestoreRule::KeepExisting, false),
+        part("chain.pem", RestoreRule::KeepExisting, true),
+        part("key.pem", RestoreRule::KeepExisting, true),
+        part("signing-key.hex", RestoreRule::MustMatch, true),
+        part(config::FILE, RestoreRule::KeepExisting, false),
     ]
 }
 
 async fn create(dir: &DataDir, out: &Path, keys: bool) -> anyhow::Result<Contents> {
-    let work = StagingFolder::beside(out)?;
+    let work = StagingFolder::create_beside(out)?;
     let copy = work.path().join(storage::FILE);
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     storage.snapshot(&copy).await.with_context(|| {
         format!("copying the state to {}; is the disk full?", work.path().display())
     })?;
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     if dir.config().is_ok_and(|config| config.policy != Path::new("policy.toml")) {
-        println!("the policy is stored elsewhere and is not in the backup: keep a copy of that file, too");
+        println!(
+            "the policy is stored elsewhere and is not in the backup: keep a copy of that file, too"
+        );
     }
-    let made = work.finish(out, &parts(dir.path()), &copy, (keys, now))?;
+    let made = work.finish(out, &backup_files(dir.path()), &copy, (keys, now))?;
     let outcome = if keys { "made, with the keys" } else { "made, without the keys" };
-    context::note_done(&storage, "backup create", outcome).await?;
+    context::audit_command(&storage, "backup create", outcome).await?;
     storage.close().await;
     Ok(made)
 }
@@ -140,9 +142,9 @@ async fn restore(
         true => Some(DirLock::take(path, "backup restore")?),
         false => None,
     };
-    let headed = Anchor::in_dir(path).read()?.is_some();
+    let has_head = LedgerHeadFile::in_dir(path).read()?.is_some();
     ensure!(
-        headed || later_charges.book.is_some() || later_charges.write_off,
+        has_head || later_charges.book.is_some() || later_charges.write_off,
         "a backup does not record what was spent after it was made, and book.head, which would show that, is not in \
          {}. Name the newest export of the budget ledger with --book; if there is none from after the last job, \
          --write-off counts every budget as spent. Nothing was changed",
@@ -150,29 +152,29 @@ async fn restore(
     );
     let new = !path.exists();
     // The marker keeps the ledger from being trusted before it is reconciled, even if this process is killed.
-    let pending = path.join(PENDING);
+    let pending = path.join(RESTORE_PENDING_FILE);
     tributary_files::create_folder(path)?;
     tributary_files::save(
         &pending,
         b"`backup restore` has not come to its end: do it again\n",
         false,
     )?;
-    let contents = archive::restore(file, path, &parts(path), keys).inspect_err(|_| {
+    let contents = archive::restore(file, path, &backup_files(path), keys).inspect_err(|_| {
         let _ = std::fs::remove_file(&pending);
         if new {
             let _ = std::fs::remove_dir(path);
         }
     })?;
     let dir = DataDir::open(path)?;
-    let settled = settle(&dir, headed, later_charges).await;
-    if settled.is_err() && !headed {
+    let settled = reconcile(&dir, has_head, later_charges).await;
+    if settled.is_err() && !has_head {
         // Without a head file, the older ledger could be mistaken for the latest one.
         for end in ["", "-wal", "-shm"] {
             let _ = std::fs::remove_file(path.join(format!("{}{end}", storage::FILE)));
         }
     }
     // Without a database, or with a head file, an outdated ledger cannot be mistaken for the latest one.
-    if settled.is_ok() || headed || !path.join(storage::FILE).exists() {
+    if settled.is_ok() || has_head || !path.join(storage::FILE).exists() {
         std::fs::remove_file(&pending)?;
     }
     let behind = settled.context("the budget ledger was not brought up to date")?;
@@ -195,13 +197,13 @@ async fn restore(
 /// Brings the budget ledger up to date and ends the jobs in progress. Returns the error for missing entries if the
 /// operator has yet to decide about them. `has_head` states whether the head file exists, which shows whether the
 /// ledger is complete.
-async fn settle(
+async fn reconcile(
     dir: &DataDir,
-    headed: bool,
+    has_head: bool,
     later_charges: &LaterCharges,
 ) -> anyhow::Result<Option<StorageError>> {
-    let storage = dir.storage_as_it_is().await?;
-    let settled = settle_book(dir, &storage, headed, later_charges).await;
+    let storage = dir.storage_unchecked().await?;
+    let settled = reconcile_ledger(dir, &storage, has_head, later_charges).await;
     // SQLite's side files would otherwise be applied to a database that replaces this one.
     storage.close().await;
     remove_empty_log(&dir.path().join(storage::FILE));
@@ -222,63 +224,63 @@ fn remove_empty_log(database: &Path) {
     }
 }
 
-async fn settle_book(
+async fn reconcile_ledger(
     dir: &DataDir,
     storage: &Storage,
-    headed: bool,
+    has_head: bool,
     later_charges: &LaterCharges,
 ) -> anyhow::Result<Option<StorageError>> {
-    if !headed {
-        book::end_jobs(dir, storage, None, RESTORED).await?;
+    if !has_head {
+        ledger::end_jobs(dir, storage, None, RESTORED).await?;
         match &later_charges.book {
-            Some(file) => bring_forward(dir, storage, file).await?,
-            None => give_up(dir, storage).await?,
+            Some(file) => catch_up_from_export(dir, storage, file).await?,
+            None => write_off_budgets(dir, storage).await?,
         }
-        context::go_on_with_record(storage).await?;
+        context::continue_audit_log(storage).await?;
         deny_open_jobs(storage).await?;
     } else {
-        match (storage.check_anchor().await, &later_charges.book) {
+        match (storage.check_ledger_head().await, &later_charges.book) {
             (Ok(()), _) => {
-                let mut complete = Book::replay(&storage.book().await?)?;
-                book::end_jobs(dir, storage, Some(&mut complete), RESTORED).await?;
+                let mut complete = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+                ledger::end_jobs(dir, storage, Some(&mut complete), RESTORED).await?;
             }
-            (Err(StorageError::Anchor(AnchorError::Behind { .. })), Some(file)) => {
-                book::recover_from(dir, file).await?;
+            (Err(StorageError::LedgerHead(LedgerHeadError::Behind { .. })), Some(file)) => {
+                ledger::recover_from(dir, file).await?;
             }
-            (Err(StorageError::Anchor(AnchorError::Behind { .. })), None)
+            (Err(StorageError::LedgerHead(LedgerHeadError::Behind { .. })), None)
                 if later_charges.write_off =>
             {
-                book::write_off(dir).await?;
+                ledger::write_off(dir).await?;
             }
             // The latest state may still be found, so write nothing that would conflict with it.
-            (Err(error @ StorageError::Anchor(AnchorError::Behind { .. })), None) => {
+            (Err(error @ StorageError::LedgerHead(LedgerHeadError::Behind { .. })), None) => {
                 return Ok(Some(error));
             }
             (Err(error), _) => return Err(error.into()),
         }
     }
-    context::go_on_with_record(storage).await?;
-    context::note_done(storage, "backup restore", "put back").await?;
+    context::continue_audit_log(storage).await?;
+    context::audit_command(storage, "backup restore", "put back").await?;
     Ok(None)
 }
 
 /// Imports the entries by which an export extends this ledger. An identical export confirms that the ledger is up to
 /// date.
-async fn bring_forward(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow::Result<()> {
-    let (kept, own) = (book::read_lines(file)?, storage.book_lines().await?);
-    ensure!(!kept.is_empty(), "{} is empty", file.display());
+async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow::Result<()> {
+    let (exported, own) = (ledger::read_lines(file)?, storage.ledger_lines().await?);
+    ensure!(!exported.is_empty(), "{} is empty", file.display());
     ensure!(
-        kept.len() >= own.len(),
+        exported.len() >= own.len(),
         "{} is older than the backup, so it cannot show what was spent since: name an export from after it, or use \
          --write-off",
         file.display()
     );
-    let ends = where_it_ends(&kept)?;
-    if kept != own {
-        book::recover_from(dir, file).await?;
+    let ends = export_end_warning(&exported)?;
+    if exported != own {
+        ledger::recover_from(dir, file).await?;
     } else {
-        let book = Book::replay(&storage.book().await?)?;
-        storage.anchor().set(book.head())?;
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+        storage.ledger_head().set(ledger.head())?;
     }
     println!("{ends}");
     Ok(())
@@ -286,7 +288,7 @@ async fn bring_forward(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow:
 
 /// Returns a warning about where an export ends. Without a head file, only the operator can tell whether it covers the
 /// last job.
-fn where_it_ends(export: &[String]) -> anyhow::Result<String> {
+fn export_end_warning(export: &[String]) -> anyhow::Result<String> {
     let last: Entry = serde_json::from_str(export.last().map_or("", String::as_str))
         .context("the last line of the export is not an entry of a budget ledger")?;
     Ok(format!(
@@ -299,23 +301,23 @@ fn where_it_ends(export: &[String]) -> anyhow::Result<String> {
 }
 
 /// Treats every budget as spent.
-async fn give_up(dir: &DataDir, storage: &Storage) -> anyhow::Result<()> {
-    let mut book = Book::replay(&storage.book().await?)?;
-    let newest = book.head().clone();
-    let entry = book.write_off(&newest, &timestamp(), &dir.identity()?)?;
+async fn write_off_budgets(dir: &DataDir, storage: &Storage) -> anyhow::Result<()> {
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let newest = ledger.head().clone();
+    let entry = ledger.write_off(&newest, &timestamp(), &dir.identity()?)?;
     storage.append_all(&[entry]).await?;
-    halt::settle(storage, None).await?;
+    halt::resolve(storage, None).await?;
     Ok(())
 }
 
 /// Denies the jobs that are open in the ledger, since they may have spent more than it records. Their reservations
 /// remain permanently, and they are not resumed.
 async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
-    let book = Book::replay(&storage.book().await?)?;
-    for job in book.datasets().values().flat_map(|account| account.open.keys()) {
-        let (by, at) = (audit::operator(), context::now(storage).await?.0);
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    for job in ledger.accounts().values().flat_map(|account| account.open.keys()) {
+        let (by, at) = (audit::describe_account(), context::now(storage).await?.0);
         let reason = "a backup was restored, and what this job has spent is not known".to_owned();
-        context::record_no(
+        context::store_refusal(
             storage,
             job,
             false,
@@ -332,48 +334,54 @@ async fn deny_open_jobs(storage: &Storage) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::book::BudgetLimit;
-    use crate::engine::Record;
-    use crate::fixtures::{charge, cost, enrolled};
+    use crate::budget_ledger::BudgetLimit;
+    use crate::engine::StateChange;
+    use crate::fixtures::{charge, cost, enrolled_data_dir};
     use crate::state::storage::Durable as _;
     use tributary_job::Operation;
 
     /// Charges rounds of job `j` from the next one up to this many; opens the account if there is none.
     async fn charge_up_to(dir: &DataDir, rounds: u32) {
         let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
-        let mut book = Book::replay(&storage.book().await.unwrap()).unwrap();
+        let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
         let (at, cost) = (timestamp(), cost(&[(Operation::Training, 20.0, 9)]));
-        if book.datasets().is_empty() {
+        if ledger.accounts().is_empty() {
             let limit = BudgetLimit::new(8.0, 1e-6).unwrap();
-            storage.append_book(&book.register("d", limit, &at, &identity).unwrap()).await.unwrap();
-            let granted = book.reserve("d", "j", &cost, &at, &identity).unwrap().unwrap();
-            storage.append_book(&granted).await.unwrap();
+            storage
+                .append_ledger_entry(&ledger.register("d", limit, &at, &identity).unwrap())
+                .await
+                .unwrap();
+            let granted = ledger.reserve("d", "j", &cost, &at, &identity).unwrap().unwrap();
+            storage.append_ledger_entry(&granted).await.unwrap();
         }
         let curve = &cost.releases[&Operation::Training].curve;
-        for round in (0..rounds).filter(|round| !book.uploaded("j", *round)).collect::<Vec<_>>() {
-            let entry = book.charge("d", charge("j", round), Some(curve), &at, &identity).unwrap();
-            storage.append_book(&entry).await.unwrap();
+        for round in
+            (0..rounds).filter(|round| !ledger.is_round_charged("j", *round)).collect::<Vec<_>>()
+        {
+            let entry =
+                ledger.charge("d", charge("j", round), Some(curve), &at, &identity).unwrap();
+            storage.append_ledger_entry(&entry).await.unwrap();
         }
         storage.close().await;
     }
 
-    async fn status(dir: &DataDir) -> crate::book::BudgetStatus {
+    async fn status(dir: &DataDir) -> crate::budget_ledger::BudgetStatus {
         let storage = dir.storage().await.unwrap();
-        let book = storage.book().await.unwrap();
+        let ledger = storage.ledger_entries().await.unwrap();
         storage.close().await;
-        Book::replay(&book).unwrap().status("d").unwrap()
+        BudgetLedger::replay(&ledger).unwrap().status("d").unwrap()
     }
 
     /// Returns a data directory with a backup after two charges and an export after five.
     async fn older_and_newer() -> (tempfile::TempDir, DataDir, PathBuf, LaterCharges) {
-        let (root, dir) = enrolled();
+        let (root, dir) = enrolled_data_dir();
         charge_up_to(&dir, 2).await;
         let (file, export) = (root.path().join("b.tar"), root.path().join("book.jsonl"));
         let made = create(&dir, &file, true).await.unwrap();
         assert_eq!(made.files.len(), 3, "database, configuration and signing key");
         charge_up_to(&dir, 5).await;
         let storage = dir.storage().await.unwrap();
-        let lines = storage.book_lines().await.unwrap();
+        let lines = storage.ledger_lines().await.unwrap();
         storage.close().await;
         std::fs::write(&export, lines.join("\n")).unwrap();
         (root, dir, file, LaterCharges { book: Some(export), write_off: false })
@@ -426,10 +434,10 @@ mod tests {
         let export = std::fs::read_to_string(newest.book.unwrap()).unwrap();
         let lines: Vec<String> = export.lines().map(str::to_owned).collect();
         let last: Entry = serde_json::from_str(&lines[lines.len() - 1]).unwrap();
-        let said = where_it_ends(&lines).unwrap();
+        let said = export_end_warning(&lines).unwrap();
         let ends = format!("ends with entry {}, of {}.", lines.len(), last.at);
         assert!(said.contains(&ends) && said.contains("--write-off"), "{said}");
-        assert!(where_it_ends(&["{}".to_owned()]).is_err());
+        assert!(export_end_warning(&["{}".to_owned()]).is_err());
     }
 
     #[tokio::test]
@@ -462,12 +470,12 @@ mod tests {
             }
         };
         let storage = dir.storage().await.unwrap();
-        std::fs::write(&old, storage.book_lines().await.unwrap()[..2].join("\n")).unwrap();
+        std::fs::write(&old, storage.ledger_lines().await.unwrap()[..2].join("\n")).unwrap();
         storage.close().await;
-        for book in [None, Some(old)] {
+        for ledger in [None, Some(old)] {
             move_state(dir.path(), &aside);
-            let is_refused = book.is_some();
-            let later = LaterCharges { book, write_off: false };
+            let is_refused = ledger.is_some();
+            let later = LaterCharges { book: ledger, write_off: false };
             let restored = restore(&file, dir.path(), None, &later).await;
             assert_eq!(restored.is_err(), is_refused);
             let left = |end: &str| dir.path().join(format!("{}{end}", storage::FILE)).exists();
@@ -483,13 +491,14 @@ mod tests {
 
     #[tokio::test]
     async fn keys_of_jobs_are_in_no_backup() {
-        let (root, dir) = enrolled();
+        let (root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let (job, secret) = ("j".to_owned(), b"an epoch's secret key".to_vec());
-        let accepted = Record::Accepted { entry: None, job: job.clone(), manifest: "{}".into() };
+        let accepted =
+            StateChange::Accepted { entry: None, job: job.clone(), manifest: "{}".into() };
         storage.persist(&accepted).await.unwrap();
         let secret_ = crate::engine::Secret(secret.clone().into());
-        storage.persist(&Record::Epoch { job, secret: secret_ }).await.unwrap();
+        storage.persist(&StateChange::Epoch { job, secret: secret_ }).await.unwrap();
         let file = root.path().join("b.tar");
         create(&dir, &file, true).await.unwrap();
         let bytes = std::fs::read(&file).unwrap();

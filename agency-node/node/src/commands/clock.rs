@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 
-use super::Dir;
-use crate::commands::support::context::{self, done};
+use super::DataDirArg;
+use crate::commands::support::context::{self, command_event};
 use crate::session::timestamp;
 use crate::state::storage::Change;
 
@@ -11,17 +11,17 @@ use crate::state::storage::Change;
 #[derive(Debug, Subcommand)]
 pub enum Clock {
     /// Show the system time and the latest time that this node has observed.
-    Show(Dir),
+    Show(DataDirArg),
     /// Accept the system time although the node has observed a later one from a wrong clock. The daemon must be
     /// stopped. Approvals that expired only by the wrong time become valid again.
-    Accept(Dir),
+    Accept(DataDirArg),
 }
 
 impl Clock {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Show(dir) => {
-                let storage = dir.open()?.storage_as_it_is().await?;
+                let storage = dir.open()?.storage_unchecked().await?;
                 println!("the system's clock: {}", timestamp());
                 println!("this node's time:   {}", context::now(&storage).await?.0);
                 Ok(())
@@ -29,12 +29,12 @@ impl Clock {
             Self::Accept(dir) => {
                 let dir = dir.open()?;
                 let _lock = dir.lock("clock accept")?;
-                let storage = dir.storage_as_it_is().await?;
+                let storage = dir.storage_unchecked().await?;
                 let before = storage.highest_time().await?.unwrap_or_default();
                 let at = timestamp();
                 // Write the audit event first, so that the log's timestamps never go back without an explanation.
                 let outcome = format!("the latest recorded time was {before} and is now {at}");
-                let event = done("clock accept", outcome);
+                let event = command_event("clock accept", outcome);
                 storage.record(&at, &event, Change::None).await?;
                 storage.set_time(&at).await?;
                 println!("this node's time is now {at} (it had seen {before})");

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use anyhow::Context;
 use tributary_process::browser;
 
-use super::Dir;
+use super::DataDirArg;
 use crate::approval::steward_key::KeyFile;
 use crate::data_dir::DataDir;
-use crate::desk::Listening;
+use crate::desk::DeskServer;
 use crate::stop;
 
 /// Open the desk, the data steward's web interface for requests, dataset cards, budgets and the audit log.
@@ -19,7 +19,7 @@ use crate::stop;
 #[derive(Debug, clap::Args)]
 pub struct Desk {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     /// The steward's key file for signing approvals. Its passphrase is requested each time. Without a key, requests can
     /// only be read and denied.
     #[arg(long, value_name = "FILE")]
@@ -43,9 +43,10 @@ impl Desk {
             return serve(dir).await;
         }
         if let Some(path) = &self.key {
-            KeyFile::look(path)?;
+            KeyFile::inspect(path)?;
         }
-        let (desk, link) = Listening::begin(dir, self.key, self.port.unwrap_or_default()).await?;
+        let (desk, link) =
+            DeskServer::bind_local(dir, self.key, self.port.unwrap_or_default()).await?;
         tokio::spawn(desk.serve());
         eprintln!("this link opens the desk, once; Ctrl-C closes it:");
         println!("{}", *link);
@@ -69,9 +70,9 @@ async fn serve(dir: DataDir) -> anyhow::Result<()> {
         )
     })?;
     tributary_daemon::logs::init(config.log_json);
-    tributary_daemon::fips::admit(config.require_fips)?;
+    tributary_daemon::fips::check_requirement(config.require_fips)?;
     let mut stopping = stop::on_signals(std::time::Duration::ZERO)?;
-    let desk = Listening::service(dir, &settings).await?;
+    let desk = DeskServer::bind_service(dir, &settings).await?;
     tracing::info!(listen = %settings.listen, address = %settings.address, "the desk serves");
     tokio::spawn(desk.serve());
     stop::stop_requested(&mut stopping).await;

@@ -1,13 +1,14 @@
 //! The `agency-node follow` commands, which manage notifications about audit events.
 
-use tributary_daemon::follow;
+use tributary_daemon::notifications;
 
-use super::Dir;
-use crate::monitoring::notices;
+use super::DataDirArg;
+use crate::monitoring::notifications;
 
-pub(super) async fn run(command: follow::Command<Dir>) -> anyhow::Result<()> {
+pub(super) async fn run(command: notifications::Command<DataDirArg>) -> anyhow::Result<()> {
     let dir = command.dir().open()?;
     let config = dir.config()?;
-    let (targets, sender) = (notices::targets(&dir, &config)?, notices::sender(&config));
-    command.run(&targets, &sender, dir.storage_as_it_is()).await
+    let (targets, sender) =
+        (notifications::targets(&dir, &config)?, notifications::sender(&config));
+    command.run(&targets, &sender, dir.storage_unchecked()).await
 }

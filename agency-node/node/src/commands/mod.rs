@@ -50,7 +50,7 @@ pub struct Cli {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Dir {
+pub(crate) struct DataDirArg {
     /// Directory with the node's keys, state and configuration, created by `agency-node enrol`.
     #[arg(long, env = "TRIBUTARY_NODE_DIR", value_name = "DIR")]
     data_dir: PathBuf,
@@ -58,15 +58,15 @@ pub(crate) struct Dir {
 
 // The options of a command that shows something and changes nothing.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Listing {
+pub(crate) struct ListingArgs {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
-impl Dir {
+impl DataDirArg {
     /// Opens the data directory, which must exist.
     fn open(&self) -> anyhow::Result<DataDir> {
         DataDir::open(&self.data_dir)
@@ -74,16 +74,16 @@ impl Dir {
 
     /// Opens the directory with permission to append to the budget ledger. A running daemon pauses while the lock is
     /// held.
-    async fn with_book(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
+    async fn lock_ledger(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
         let dir = self.open()?;
-        let lock = crate::state::aside::take_book(dir.path(), command).await?;
+        let lock = crate::state::ledger_handover::lock_ledger(dir.path(), command).await?;
         Ok((dir, lock))
     }
 
     /// Opens the directory for exclusive use. A running daemon releases it while the lock is held.
-    async fn alone(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
+    async fn lock_exclusive(&self, command: &str) -> anyhow::Result<(DataDir, DirLock)> {
         let dir = self.open()?;
-        let lock = crate::state::aside::take(dir.path(), command).await?;
+        let lock = crate::state::ledger_handover::lock_directory(dir.path(), command).await?;
         Ok((dir, lock))
     }
 }
@@ -106,7 +106,7 @@ enum Command {
     /// budget ledger and datasets are unchanged.
     Renew(renew::Renew),
     /// Print the fingerprints to compare with the central team.
-    Fingerprint(Dir),
+    Fingerprint(DataDirArg),
     /// Register and list the datasets that jobs may ask for.
     #[command(subcommand)]
     Dataset(dataset::Dataset),
@@ -137,7 +137,7 @@ enum Command {
     Audit(audit::Audit),
     /// Manage notifications about this node's events, sent by file, syslog, webhook, mail or a program.
     #[command(subcommand)]
-    Follow(tributary_daemon::follow::Command<Dir>),
+    Follow(tributary_daemon::notifications::Command<DataDirArg>),
     /// Show or reset the time that the node uses.
     #[command(subcommand)]
     Clock(clock::Clock),
@@ -147,7 +147,7 @@ enum Command {
     /// Run the daemon until SIGTERM or Ctrl-C.
     Serve {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Use this trainer instead of the configured one.
         #[arg(long, value_name = "TRAINER",
             value_parser =
@@ -156,12 +156,12 @@ enum Command {
     },
     /// Show the daemon, identity, datasets, jobs in progress and pending requests. Fails if the daemon is not running,
     /// has no session with the aggregator or has no policy.
-    Status(Listing),
+    Status(ListingArgs),
     /// Report with the exit code alone whether the daemon runs and has a session with the aggregator and a policy:
     /// for containers and monitoring.
     Health {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Check only that the daemon is running.
         #[arg(long)]
         alive: bool,
@@ -173,7 +173,7 @@ enum Command {
     #[command(subcommand)]
     Policy(policy::Policy),
     /// Check configuration, policy, keys, budget ledger, port, files and file modes, and report what is wrong.
-    CheckConfig(Dir),
+    CheckConfig(DataDirArg),
     /// Print every setting of a file, its default and what it means, as Markdown.
     Reference {
         /// The configuration file to describe.
@@ -205,7 +205,7 @@ impl Cli {
             Command::Doctor(doctor) => doctor.run().await,
             Command::Enrol(enrol) => enrol.run().await,
             Command::Renew(renew) => renew.run().await,
-            Command::Fingerprint(dir) => renew::fingerprints(&dir.open()?),
+            Command::Fingerprint(dir) => renew::print_fingerprints(&dir.open()?),
             Command::Dataset(dataset) => dataset.run().await,
             Command::Job(job) => job.run().await,
             Command::Lineage(lineage) => lineage.run().await,
@@ -220,7 +220,7 @@ impl Cli {
             Command::Clock(clock) => clock.run().await,
             Command::Backup(backup) => backup.run().await,
             Command::Serve { dir, trainer } => crate::serve::serve(&dir.open()?, trainer).await,
-            Command::Status(Listing { dir, json }) => status::status(&dir.open()?, json).await,
+            Command::Status(ListingArgs { dir, json }) => status::status(&dir.open()?, json).await,
             Command::Health { dir, alive } => status::daemon::health(&dir.open()?, alive),
             Command::Budget(budget) => budget.run().await,
             Command::Policy(policy) => policy.run().await,

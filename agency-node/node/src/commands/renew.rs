@@ -8,8 +8,8 @@ use tributary_secagg::VerifyingKey;
 use tributary_transport::pki::certificate;
 use tributary_transport::{CertificateRequest, ClientOptions, Invitation, renew};
 
-use super::Dir;
-use super::enrol::with_token;
+use super::DataDirArg;
+use super::enrol::redeem_token;
 use crate::commands::support::io::read_secret;
 use crate::config::Config;
 use crate::data_dir::DataDir;
@@ -19,7 +19,7 @@ use crate::data_dir::DataDir;
 #[derive(Debug, Args)]
 pub struct Renew {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     /// File with a one-time token or an invitation from the central team, for a certificate that has expired or was
     /// revoked; `-` reads standard input.
     #[arg(long, value_name = "FILE")]
@@ -33,8 +33,8 @@ impl Renew {
         let _lock = dir.lock("renew")?;
         let config = dir.config()?;
         match self.token_file {
-            Some(file) => by_token(&dir, &config, &read_secret(&file, "token")?).await?,
-            None => by_certificate(&dir, &config).await?,
+            Some(file) => renew_with_token(&dir, &config, &read_secret(&file, "token")?).await?,
+            None => renew_with_certificate(&dir, &config).await?,
         }
         let end = dir.credentials(&config)?.not_after()?;
         println!("{} is a member until {}", config.agency, certificate::utc(end));
@@ -42,7 +42,7 @@ impl Renew {
     }
 }
 
-async fn by_certificate(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
+async fn renew_with_certificate(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     if config.tls.is_some() {
         bail!(
             "the certificate comes from the agency's own authority ([tls] in node.toml): renew it there, under the \
@@ -50,13 +50,13 @@ async fn by_certificate(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
         );
     }
     let credentials = dir.credentials(config)?;
-    let options = ClientOptions::towards(&config.aggregator, config.proxy.as_deref())?;
+    let options = ClientOptions::for_endpoint(&config.aggregator, config.proxy.as_deref())?;
     let channel = tributary_transport::connect(&config.aggregator, &credentials, &options).await?;
     renew::renew(channel, &credentials, &options).await?.save(dir.path())?;
     Ok(())
 }
 
-async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result<()> {
+async fn renew_with_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result<()> {
     let token = Invitation::token_in(token)?;
     let expected = config.agency.parse()?;
     ensure!(
@@ -70,7 +70,7 @@ async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result
         certificate: dir.path().join(&own.certificate),
         key: dir.path().join(&own.key),
     });
-    let done = with_token(
+    let done = redeem_token(
         (&config.aggregator, config.proxy.as_deref()),
         &token,
         own.as_ref(),
@@ -89,7 +89,7 @@ async fn by_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result
 }
 
 /// `agency-node fingerprint`: the same strings that `aggregator node list` and `status` show.
-pub(super) fn fingerprints(dir: &DataDir) -> anyhow::Result<()> {
+pub(super) fn print_fingerprints(dir: &DataDir) -> anyhow::Result<()> {
     let config = dir.config()?;
     let own = dir.identity()?.verifying_key().fingerprint();
     let pinned = VerifyingKey::from_hex(&config.aggregator_key)?.fingerprint();

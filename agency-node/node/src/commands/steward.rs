@@ -7,9 +7,9 @@ use clap::Subcommand;
 use tributary_process::println_hint;
 use tributary_secagg::{Identity, VerifyingKey};
 
-use super::{Dir, Listing};
+use super::{DataDirArg, ListingArgs};
 use crate::approval::steward_key::StewardKey;
-use crate::commands::support::context::{CommandContext, Passphrase, record_no};
+use crate::commands::support::context::{CommandContext, Passphrase, store_refusal};
 use crate::commands::support::io::print_json;
 use crate::consent::{Decision, SignedApproval, StewardRow, check_name};
 use crate::state::audit::{self, Event};
@@ -24,7 +24,7 @@ pub enum Steward {
     /// node's directory. What stewards may approve is in the policy, under approval.stewards.
     Add {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The steward's name, as in the policy.
         name: String,
         /// The key file to create.
@@ -63,11 +63,11 @@ pub enum Steward {
         no_passphrase: bool,
     },
     /// List the registered stewards and what the policy lets each approve.
-    List(Listing),
+    List(ListingArgs),
     /// Remove a steward. Every approval that they gave becomes void at once, and stays so if they are registered again.
     Remove {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The steward.
         name: String,
         /// Remove only the passkey and the approvals that it has signed. A key file stays registered.
@@ -94,12 +94,12 @@ impl Steward {
                     (Some(public), _) => {
                         let public = VerifyingKey::from_hex(&public)
                             .context("--public: the public half of a key, 64 hex digits")?;
-                        add(&context, name, public).await
+                        register_steward(&context, name, public).await
                     }
                     (None, Some(path)) => {
-                        let public = make(&name, &path, &passphrase, no_passphrase)?;
+                        let public = create_key_file(&name, &path, &passphrase, no_passphrase)?;
                         // An unregistered key file is useless and would block the next attempt.
-                        add(&context, name, public).await.inspect_err(|_| {
+                        register_steward(&context, name, public).await.inspect_err(|_| {
                             if std::fs::remove_file(&path).is_ok() {
                                 eprintln!("{}: removed again", path.display());
                             }
@@ -110,11 +110,11 @@ impl Steward {
             }
             Self::Key { name, key, passphrase, no_passphrase } => {
                 check_name(&name).map_err(anyhow::Error::msg)?;
-                let public = make(&name, &key, &passphrase, no_passphrase)?;
+                let public = create_key_file(&name, &key, &passphrase, no_passphrase)?;
                 println!("{public}");
                 Ok(())
             }
-            Self::List(Listing { dir, json }) => {
+            Self::List(ListingArgs { dir, json }) => {
                 list(&CommandContext::open(&dir).await?, json).await
             }
             Self::Remove { dir, name, passkey: true } => {
@@ -128,13 +128,13 @@ impl Steward {
 }
 
 /// Creates a key file without overwriting an existing one.
-fn make(
+fn create_key_file(
     name: &str,
     path: &Path,
     passphrase: &Passphrase,
     no_passphrase: bool,
 ) -> anyhow::Result<VerifyingKey> {
-    let passphrase = passphrase.read()?;
+    let passphrase = passphrase.parse_job()?;
     ensure!(
         passphrase.is_some() || no_passphrase,
         "encrypt the key file with --passphrase-file FILE (`-` reads standard input), or use --no-passphrase: then \
@@ -149,7 +149,7 @@ fn make(
     Ok(key.identity.verifying_key())
 }
 
-pub(super) async fn add(
+pub(super) async fn register_steward(
     context: &CommandContext,
     name: String,
     key: VerifyingKey,
@@ -159,12 +159,14 @@ pub(super) async fn add(
     }
     let again = void_approvals(context, &name, KeyKind::File).await?;
     let row = StewardRow { name: name.clone(), key, added: context.now.0.clone() };
-    context.record(&event("added", &row.name, key.fingerprint()), Change::AddSteward(&row)).await?;
+    context
+        .record(&steward_event("added", &row.name, key.fingerprint()), Change::AddSteward(&row))
+        .await?;
     println!("{name} is registered with the key {}", key.fingerprint());
     if again > 0 {
         println!("earlier approvals under this name are void");
     }
-    println!("{}", may_approve(&name, context.policy.approval.stewards.get(&name)));
+    println!("{}", describe_entitlement(&name, context.policy.approval.stewards.get(&name)));
     Ok(())
 }
 
@@ -196,9 +198,11 @@ pub(crate) async fn add_passkey(
     void_approvals(context, name, KeyKind::Passkey).await?;
     let fingerprint = passkey.fingerprint();
     let row = PasskeyRow { steward: name.to_owned(), passkey, added: context.now.0.clone() };
-    context.record(&event("added", name, fingerprint.clone()), Change::AddPasskey(&row)).await?;
+    context
+        .record(&steward_event("added", name, fingerprint.clone()), Change::AddPasskey(&row))
+        .await?;
     println!("{name} is registered with the passkey {fingerprint}, for {}", row.passkey.origin);
-    println!("{}", may_approve(name, context.policy.approval.stewards.get(name)));
+    println!("{}", describe_entitlement(name, context.policy.approval.stewards.get(name)));
     Ok(())
 }
 
@@ -207,7 +211,7 @@ pub(crate) async fn remove_passkey(context: &CommandContext, name: &str) -> anyh
         bail!("{name} has no registered passkey; see `agency-node steward list`");
     };
     context
-        .record(&event("removed", name, passkey.fingerprint()), Change::RemovePasskey(name))
+        .record(&steward_event("removed", name, passkey.fingerprint()), Change::RemovePasskey(name))
         .await?;
     void_approvals(context, name, KeyKind::Passkey).await?;
     println!("the passkey of {name} is removed; its approvals are void");
@@ -230,7 +234,7 @@ async fn void_approvals(
 ) -> anyhow::Result<usize> {
     let requests = context.storage.requests().await?;
     let is_open = |job: &String| requests.iter().any(|r| r.job == *job && r.outcome.is_none());
-    let mut taken_back = 0;
+    let mut withdrawn = 0;
     let is_of_kind =
         |signed: &SignedApproval| signed.passkey.is_some() == (kind == KeyKind::Passkey);
     for (hash, _) in
@@ -240,17 +244,17 @@ async fn void_approvals(
         if !is_study && !is_open(hash) {
             continue;
         }
-        let (steward, by, at) = (name.to_owned(), audit::operator(), context.now.0.clone());
+        let (steward, by, at) = (name.to_owned(), audit::describe_account(), context.now.0.clone());
         let reason = "the steward was removed".to_owned();
         let decision = Decision::Withdrawn { steward, by, at, reason };
-        record_no(&context.storage, hash, is_study, &decision).await?;
-        taken_back += 1;
+        store_refusal(&context.storage, hash, is_study, &decision).await?;
+        withdrawn += 1;
     }
-    Ok(taken_back)
+    Ok(withdrawn)
 }
 
 /// Describes which datasets the policy lets a steward approve, or how to add them. Policy changes need no restart.
-fn may_approve(name: &str, datasets: Option<&Vec<String>>) -> String {
+fn describe_entitlement(name: &str, datasets: Option<&Vec<String>>) -> String {
     match datasets {
         Some(datasets) => format!("the policy lets {name} approve jobs on {}", datasets.join(", ")),
         None => format!(
@@ -301,7 +305,7 @@ async fn remove(context: &CommandContext, name: &str) -> anyhow::Result<()> {
     }
     if let Some(key) = context.consent.stewards.get(name) {
         context
-            .record(&event("removed", name, key.fingerprint()), Change::RemoveSteward(name))
+            .record(&steward_event("removed", name, key.fingerprint()), Change::RemoveSteward(name))
             .await?;
         void_approvals(context, name, KeyKind::File).await?;
     }
@@ -309,8 +313,8 @@ async fn remove(context: &CommandContext, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn event(what: &str, name: &str, steward_key: String) -> Event {
-    let (what, steward, by) = (what.to_owned(), name.to_owned(), audit::operator());
+fn steward_event(what: &str, name: &str, steward_key: String) -> Event {
+    let (what, steward, by) = (what.to_owned(), name.to_owned(), audit::describe_account());
     Event::Steward { what, steward, steward_key, by }
 }
 
@@ -323,13 +327,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_steward_who_is_not_registered_leaves_no_key_file() {
-        let (root, dir) = crate::fixtures::enrolled();
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), crate::policy::EXAMPLE).unwrap();
         let (key, own, aside) =
             (root.path().join("jane.key"), dir.signing_key(), root.path().join("aside"));
         let add = || {
             let passphrase = Passphrase::default();
-            let (dir, key) = (Dir { data_dir: dir.path().to_owned() }, Some(key.clone()));
+            let (dir, key) = (DataDirArg { data_dir: dir.path().to_owned() }, Some(key.clone()));
             let name = "jane".to_owned();
             Steward::Add {
                 dir,
@@ -357,7 +361,7 @@ mod tests {
     #[tokio::test]
     async fn what_a_removed_steward_has_approved_counts_no_more_with_the_same_key() {
         let (_root, dir, job) = waiting().await;
-        let context = async || CommandContext::of(dir.clone()).await.unwrap();
+        let context = async || CommandContext::from_dir(dir.clone()).await.unwrap();
         let jane = register(&context().await, "jane").await;
         let public = jane.identity.verifying_key();
         for by_command in [true, false] {
@@ -370,24 +374,25 @@ mod tests {
                     let gone = Change::RemoveSteward("jane");
                     context()
                         .await
-                        .record(&event("removed", "jane", public.fingerprint()), gone)
+                        .record(&steward_event("removed", "jane", public.fingerprint()), gone)
                         .await
                         .unwrap();
                 }
             }
-            add(&context().await, "jane".to_owned(), public).await.unwrap();
+            register_steward(&context().await, "jane".to_owned(), public).await.unwrap();
             let after = context().await;
-            let read = after.read(&after.request(&job).await.unwrap()).unwrap();
+            let read = after.parse_job(&after.request(&job).await.unwrap()).unwrap();
             let verdict = after.verdict(&read, &after.consent);
-            assert!(matches!(verdict, Verdict::Waits(_)), "{by_command}: {verdict:?}");
+            assert!(matches!(verdict, Verdict::Pending(_)), "{by_command}: {verdict:?}");
         }
     }
 
     #[test]
     fn nobody_is_told_to_restart_for_a_new_steward() {
-        let allowed = may_approve("jane", Some(&vec!["stays".to_owned(), "visits".to_owned()]));
+        let allowed =
+            describe_entitlement("jane", Some(&vec!["stays".to_owned(), "visits".to_owned()]));
         assert!(allowed.ends_with("jobs on stays, visits"), "{allowed}");
-        let unnamed = may_approve("jane", None);
+        let unnamed = describe_entitlement("jane", None);
         assert!(unnamed.contains("as soon as") && !unnamed.contains("restart"), "{unnamed}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tributary_daemon::https::safe_address;
+use tributary_daemon::https::parse_secure_url;
 use tributary_daemon::sign_in::{ProviderSettings, is_email_key, names_person};
 use tributary_daemon::web::check_site;
 
@@ -54,10 +54,12 @@ impl DeskConfig {
     pub(super) fn check(&self) -> Result<(), String> {
         let tls_files = (self.certificate.is_some(), self.key.is_some());
         check_site(self.listen, tls_files, Some(&self.address))?;
-        let url = safe_address(&self.address).map_err(|problem| format!("address: {problem}"))?;
+        let url =
+            parse_secure_url(&self.address).map_err(|problem| format!("address: {problem}"))?;
         if url.domain().is_none() {
             return Err(
-                "address: must use a host name, since browsers create no passkey for an IP address".into()
+                "address: must use a host name, since browsers create no passkey for an IP address"
+                    .into(),
             );
         }
         let origin = url.origin().ascii_serialization();

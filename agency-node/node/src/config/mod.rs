@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
-use tributary_daemon::follow::{FollowConfig, Target};
+use tributary_daemon::notifications::{FollowConfig, Target};
 use tributary_daemon::settings::{self, ConfigError};
 use tributary_training::compute::{Device, Precision};
 use tributary_training::{Compute, TrainerKind};
@@ -17,12 +17,12 @@ use tributary_transport::client::address;
 
 pub use self::desk::DeskConfig;
 use crate::policy::Policy;
-use crate::state::audit::meaning::KINDS;
+use crate::state::audit::notification_kinds::KINDS;
 
 /// File name inside the data directory.
 pub const FILE: &str = "node.toml";
 /// The keys that an enrolment decides.
-pub(crate) const ENROLLED: [&str; 3] = ["aggregator", "agency", "aggregator_key"];
+pub(crate) const ENROLMENT_KEYS: [&str; 3] = ["aggregator", "agency", "aggregator_key"];
 
 /// `node.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -170,7 +170,11 @@ fn default_heartbeat() -> u64 {
 impl Config {
     /// The settings that an enrolment decides: all others have defaults.
     pub(crate) fn enrolled(values: [&str; 3]) -> toml::Table {
-        ENROLLED.into_iter().zip(values).map(|(key, is)| (key.to_owned(), is.into())).collect()
+        ENROLMENT_KEYS
+            .into_iter()
+            .zip(values)
+            .map(|(key, is)| (key.to_owned(), is.into()))
+            .collect()
     }
 
     /// Threads to use on this machine.
@@ -182,7 +186,7 @@ impl Config {
     /// Returns the compute resources that training may use under a policy.
     pub fn compute(&self, policy: &Policy) -> Compute {
         let Self { device, precision, microbatch, .. } = *self;
-        let (threads, sums) = (policy.threads(self.threads()), policy.bytes_of_further_threads());
+        let (threads, sums) = (policy.threads(self.threads()), policy.extra_thread_bytes());
         Compute {
             threads,
             device,
@@ -194,7 +198,7 @@ impl Config {
     }
 
     /// Whether the address of the proxy has a password, which makes the file a secret.
-    pub fn names_password(&self) -> bool {
+    pub fn has_proxy_password(&self) -> bool {
         self.proxy.as_deref().is_some_and(|proxy| proxy.contains('@'))
     }
 
@@ -212,7 +216,7 @@ impl Config {
     /// Describes the invalid setting.
     pub fn parse(text: &str) -> Result<Self, String> {
         let config: Self = tributary_settings::parse(text).map_err(|e| e.to_string())?;
-        if !address::each(&config.aggregator).all(|one| one.starts_with("https://")) {
+        if !address::split_endpoint(&config.aggregator).all(|one| one.starts_with("https://")) {
             return Err("aggregator must be https://host:port, or a list of such addresses".into());
         }
         Proxy::choose(config.proxy.as_deref(), &config.aggregator, |_| None)
@@ -237,7 +241,7 @@ impl Config {
                 return Err("desk.listen must differ from the metrics address".into());
             }
         }
-        Target::all(&config.follow, &KINDS, Path::new(""))?;
+        Target::parse_all(&config.follow, &KINDS, Path::new(""))?;
         Ok(config)
     }
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::state::storage::DatasetRow;
 
 /// The smallest default declared count.
-const LEAST: u64 = 100;
+const MIN_DEFAULT_RECORDS: u64 = 100;
 
 /// The default declared counts, in tenths of a power of ten. Each is at most 1.5 times the previous one, because a
 /// count far above the table's makes all sums coarser and training slower.
@@ -23,16 +23,16 @@ const STEPS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 /// number, as the sizes of extracts often are.
 pub fn default_for(rows: u64) -> u64 {
     let wanted = rows.saturating_add(rows.div_ceil(10));
-    let powers = std::iter::successors(Some(LEAST / 10), |unit| unit.checked_mul(10));
+    let powers = std::iter::successors(Some(MIN_DEFAULT_RECORDS / 10), |unit| unit.checked_mul(10));
     let mut numbers = powers.flat_map(|unit| STEPS.map(|step| unit.saturating_mul(step)));
     numbers.find(|number| *number >= wanted).unwrap_or(wanted)
 }
 
 /// File in the data directory with the daemon's latest row count of each dataset.
-const NOTE: &str = "rows.json";
+const ROW_COUNTS_FILE: &str = "rows.json";
 
 /// Returns a warning if a table has more rows than declared.
-pub fn beyond(dataset: &str, declared: u64, rows: u64) -> Option<String> {
+pub fn excess_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     (rows > declared).then(|| {
         format!(
             "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: counts \
@@ -44,7 +44,7 @@ pub fn beyond(dataset: &str, declared: u64, rows: u64) -> Option<String> {
 }
 
 /// Returns a warning if a table has more, or far fewer, rows than declared.
-pub fn remark(dataset: &str, declared: u64, rows: u64) -> Option<String> {
+pub fn size_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     let few = || {
         format!(
             "the table has {rows} rows, less than half of the {declared} that are declared: was the file copied \
@@ -52,42 +52,42 @@ pub fn remark(dataset: &str, declared: u64, rows: u64) -> Option<String> {
         )
     };
     // The smallest default count is expected to exceed a small table.
-    let is_few = declared != LEAST && rows < declared / 2;
-    beyond(dataset, declared, rows).or_else(|| is_few.then(few))
+    let is_few = declared != MIN_DEFAULT_RECORDS && rows < declared / 2;
+    excess_warning(dataset, declared, rows).or_else(|| is_few.then(few))
 }
 
 /// Returns the daemon's latest row count of each dataset.
-pub fn noted(data_dir: &Path) -> BTreeMap<String, u64> {
-    let text = std::fs::read(data_dir.join(NOTE)).unwrap_or_default();
+pub fn recorded_counts(data_dir: &Path) -> BTreeMap<String, u64> {
+    let text = std::fs::read(data_dir.join(ROW_COUNTS_FILE)).unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or_default()
 }
 
 /// Reports a dataset's row count to the log and to `status`.
 #[derive(Debug)]
-pub struct Watch {
+pub struct RowCountWatch {
     data_dir: PathBuf,
     dataset: String,
     declared: u64,
 }
 
-impl Watch {
+impl RowCountWatch {
     /// Creates the watch for a registered dataset.
-    pub fn of(data_dir: &Path, row: &DatasetRow) -> Self {
+    pub fn new(data_dir: &Path, row: &DatasetRow) -> Self {
         let (data_dir, dataset) = (data_dir.to_owned(), row.name.clone());
         Self { data_dir, dataset, declared: row.declared_records }
     }
 
     /// Records the table's current row count.
-    pub fn found(&self, rows: u64) {
-        if let Some(remark) = remark(&self.dataset, self.declared, rows) {
+    pub fn record_count(&self, rows: u64) {
+        if let Some(remark) = size_warning(&self.dataset, self.declared, rows) {
             tracing::warn!("dataset {}: {remark}", self.dataset);
         }
-        let mut all = noted(&self.data_dir);
+        let mut all = recorded_counts(&self.data_dir);
         all.insert(self.dataset.clone(), rows);
         let text = serde_json::to_vec(&all).unwrap_or_default();
         // Always write the file, so that a query's duration does not reveal whether the count changed. On a full disk,
         // only `status` is affected.
-        let _ = tributary_files::save(&self.data_dir.join(NOTE), &text, true);
+        let _ = tributary_files::save(&self.data_dir.join(ROW_COUNTS_FILE), &text, true);
     }
 }
 
@@ -97,13 +97,13 @@ mod tests {
 
     #[test]
     fn a_table_that_does_not_fit_is_remarked_on_with_what_mends_it() {
-        assert_eq!([500, 999, 1000].map(|rows| remark("d", 1000, rows)), [None, None, None]);
-        let more = beyond("d", 1000, 1001).unwrap();
+        assert_eq!([500, 999, 1000].map(|rows| size_warning("d", 1000, rows)), [None, None, None]);
+        let more = excess_warning("d", 1000, 1001).unwrap();
         assert!(more.contains("1001 rows, and 1000 are declared"), "{more}");
         assert!(more.contains("dataset declare d "), "{more}");
-        assert_eq!(remark("d", 1000, 1001), Some(more));
-        assert!(remark("d", 1000, 499).unwrap().contains("copied completely?"));
-        assert_eq!(beyond("d", 1000, 499), None);
+        assert_eq!(size_warning("d", 1000, 1001), Some(more));
+        assert!(size_warning("d", 1000, 499).unwrap().contains("copied completely?"));
+        assert_eq!(excess_warning("d", 1000, 499), None);
     }
 
     #[test]
@@ -118,26 +118,32 @@ mod tests {
         assert_eq!(borders.len(), 22);
         for rows in 50..100_000 {
             let declared = default_for(rows);
-            assert!(rows * 11 <= declared * 10 && remark("d", declared, rows).is_none(), "{rows}");
+            assert!(
+                rows * 11 <= declared * 10 && size_warning("d", declared, rows).is_none(),
+                "{rows}"
+            );
         }
         // No warning if the difference arises only because the table is small.
-        assert_eq!(remark("d", default_for(3), 3), None);
+        assert_eq!(size_warning("d", default_for(3), 3), None);
     }
 
     #[test]
     fn what_was_found_last_is_noted_for_each_dataset() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(noted(dir.path()).is_empty());
-        let watch = |dataset: &str| Watch {
+        assert!(recorded_counts(dir.path()).is_empty());
+        let watch = |dataset: &str| RowCountWatch {
             data_dir: dir.path().to_owned(),
             dataset: dataset.to_owned(),
             declared: 10,
         };
         for (dataset, rows) in [("a", 4), ("b", 5), ("a", 12)] {
-            watch(dataset).found(rows);
+            watch(dataset).record_count(rows);
         }
-        assert_eq!(noted(dir.path()), BTreeMap::from([("a".to_owned(), 12), ("b".to_owned(), 5)]));
-        std::fs::write(dir.path().join(NOTE), "{").unwrap();
-        assert!(noted(dir.path()).is_empty());
+        assert_eq!(
+            recorded_counts(dir.path()),
+            BTreeMap::from([("a".to_owned(), 12), ("b".to_owned(), 5)])
+        );
+        std::fs::write(dir.path().join(ROW_COUNTS_FILE), "{").unwrap();
+        assert!(recorded_counts(dir.path()).is_empty());
     }
 }

@@ -18,7 +18,7 @@ use crate::datasets::records::Records;
 use crate::state::storage::DatasetRow;
 
 /// Share of the rows of the smaller table from which two tables count as overlapping.
-pub const NOTABLE: f64 = 0.1;
+pub const OVERLAP_THRESHOLD: f64 = 0.1;
 
 /// The way in which a file duplicates a registered one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub fn content_hash(path: &Path) -> io::Result<String> {
 /// From the file system.
 pub fn content_hash_by(
     path: &Path,
-    of_file: &mut dyn FnMut(&Path, &Metadata) -> io::Result<String>,
+    hash_file: &mut dyn FnMut(&Path, &Metadata) -> io::Result<String>,
 ) -> io::Result<String> {
     let meta = std::fs::metadata(path)?;
     if meta.is_dir() {
@@ -67,12 +67,12 @@ pub fn content_hash_by(
         // Links are not followed: they may lead back here, and no reader follows them either.
         for entry in entries.iter().filter(|e| e.file_type().is_ok_and(|kind| !kind.is_symlink())) {
             let name = entry.file_name();
-            let hash = content_hash_by(&entry.path(), of_file)?;
+            let hash = content_hash_by(&entry.path(), hash_file)?;
             context.update(format!("{}\0{hash}\n", name.to_string_lossy()).as_bytes());
         }
         return Ok(hex::encode(context.finish()));
     }
-    of_file(path, &meta)
+    hash_file(path, &meta)
 }
 
 /// SHA-256 of a file's bytes, hex.
@@ -162,18 +162,18 @@ fn conflicts_by(
 /// # Errors
 /// If one cannot be read.
 pub fn common_rows(a: &Records, b: &Records) -> Result<f64, DataError> {
-    let (a, b) = (rows(a)?, rows(b)?);
+    let (a, b) = (row_hashes(a)?, row_hashes(b)?);
     let smaller = a.len().min(b.len());
     let common = a.intersection(&b).count();
     Ok(if smaller == 0 { 0.0 } else { common as f64 / smaller as f64 })
 }
 
 /// Hashes of a table's rows as they are, before any mapping.
-fn rows(records: &Records) -> Result<HashSet<u64>, DataError> {
+fn row_hashes(records: &Records) -> Result<HashSet<u64>, DataError> {
     let mut table = records.open()?;
     let Some(mut columns) = table.names() else {
         let path = records.path();
-        return lines(records.unpacked()?.bytes)
+        return line_hashes(records.unpacked()?.bytes)
             .map_err(|source| DataError::Io { path: path.to_owned(), source });
     };
     columns.sort();
@@ -192,7 +192,7 @@ fn rows(records: &Records) -> Result<HashSet<u64>, DataError> {
 }
 
 /// Hashes of a file's lines.
-fn lines(bytes: impl Read) -> io::Result<HashSet<u64>> {
+fn line_hashes(bytes: impl Read) -> io::Result<HashSet<u64>> {
     let (mut reader, mut line) = (BufReader::new(bytes), Vec::new());
     let mut found = HashSet::new();
     while reader.read_until(b'\n', &mut line)? > 0 {

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::Path;
 
 use tributary_data::DataError;
-use tributary_data::mapping::{Mapped, Mapping};
+use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::source::{Cell, Format, Row, Table};
 use tributary_job::catalogue::DatasetCard;
 
@@ -22,7 +22,7 @@ pub fn unreadable(row: &DatasetRow) -> Option<String> {
 
 /// Describes a mismatch and its remedy. `card` is the published card's canonical text. Missing files, folders of texts
 /// or images, and databases are not checked.
-pub fn problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
+pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let kind = Kind::parse(&row.source.kind).ok()?;
     let is_file = !Path::new(&row.path).is_dir();
     let is_folder = matches!(kind, Kind::File | Kind::Format(Format::Parquet));
@@ -35,11 +35,11 @@ pub fn problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let lacks = |columns: &[String]| -> Option<String> {
         let table = records.open().ok()?;
         let has_header = table.names().is_some();
-        let mut table = Mapped::new(table, &mapping);
+        let mut table = MappedTable::new(table, &mapping);
         match table.select(columns) {
             Err(error) => Some(error.to_string()),
             Ok(()) if has_header => None,
-            Ok(()) => never_there(&mut table, columns),
+            Ok(()) => empty_columns_problem(&mut table, columns),
         }
     };
     let name = &row.name;
@@ -76,7 +76,7 @@ pub fn problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
 }
 
 /// Reports the columns that have no cell in any of the first rows.
-fn never_there(table: &mut dyn Table, columns: &[String]) -> Option<String> {
+fn empty_columns_problem(table: &mut dyn Table, columns: &[String]) -> Option<String> {
     let (mut row, mut rows, mut seen) = (Row::default(), 0, vec![false; columns.len()]);
     while rows < FIRST_ROWS && !seen.iter().all(|seen| *seen) && table.next(&mut row).ok()? {
         rows += 1;
@@ -94,12 +94,12 @@ fn never_there(table: &mut dyn Table, columns: &[String]) -> Option<String> {
 mod tests {
     use super::*;
     use crate::state::storage::Source;
-    use tributary_job::catalogue::Facts;
+    use tributary_job::catalogue::RegistrationFacts;
 
     const MAPPING: &str = "[columns.back]\nfrom = \"Readmit 30d\"\n";
 
     fn card() -> String {
-        let facts = Facts {
+        let facts = RegistrationFacts {
             agency: "nih".into(),
             dataset: "d".into(),
             records: 100,
@@ -124,7 +124,7 @@ mod tests {
             let path = path.to_str().unwrap().to_owned();
             let row =
                 DatasetRow { name: "d".into(), path, declared_records: 100, content: None, source };
-            problem(&row, Some(&card))
+            column_problem(&row, Some(&card))
         };
         assert_eq!(found("t.csv", "ward,Readmit 30d\na,1\n", Some(MAPPING)), None);
         // The rows below the header do not matter.

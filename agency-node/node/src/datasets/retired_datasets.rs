@@ -23,17 +23,17 @@ impl std::fmt::Debug for RetiredDatasets {
 
 impl RetiredDatasets {
     /// Sets the names of all retired datasets.
-    pub fn retire(&mut self, names: BTreeSet<String>) {
+    pub fn set_retired(&mut self, names: BTreeSet<String>) {
         self.retired = names;
     }
 
     /// Takes sources from the engine, and gives back those that are not retired any more.
     pub fn update(&mut self, engine: &mut Engine) {
-        self.changed |= engine.withdraw_retired(&self.retired, &mut self.sources);
+        self.changed |= engine.sync_retired_datasets(&self.retired, &mut self.sources);
     }
 
     /// Records that the engine received a new source for a dataset.
-    pub fn replaced(&mut self, name: &str) {
+    pub fn mark_replaced(&mut self, name: &str) {
         self.sources.remove(name);
         self.changed = true;
     }
@@ -43,13 +43,14 @@ impl RetiredDatasets {
         self.changed = true;
     }
 
-    /// Returns whether the datasets, cards or withdrawals have changed since they were [`announced`](Self::announced).
+    /// Returns whether the datasets, cards or withdrawals have changed since they were
+    /// [`announced`](Self::mark_announced).
     pub fn has_changed(&self) -> bool {
         self.changed
     }
 
     /// Records that the current datasets were announced to the aggregator.
-    pub fn announced(&mut self) {
+    pub fn mark_announced(&mut self) {
         self.changed = false;
     }
 }
@@ -67,20 +68,20 @@ mod tests {
         let mut retired_datasets = RetiredDatasets::default();
         retired_datasets.update(&mut federation.engines[0]);
         assert!(!retired_datasets.has_changed(), "nothing is retired");
-        retired_datasets.retire(["d".to_owned()].into());
+        retired_datasets.set_retired(["d".to_owned()].into());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(retired_datasets.has_changed() && federation.engines[0].datasets().count() == 0);
         let JobAnswer::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::UnknownDataset);
         // The dataset is reinstated.
-        retired_datasets.announced();
-        retired_datasets.retire(BTreeSet::new());
+        retired_datasets.mark_announced();
+        retired_datasets.set_retired(BTreeSet::new());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(retired_datasets.has_changed());
         assert_eq!(federation.answer(0), JobAnswer::Accepted);
         // A running job keeps its dataset.
-        retired_datasets.announced();
-        retired_datasets.retire(["d".to_owned()].into());
+        retired_datasets.mark_announced();
+        retired_datasets.set_retired(["d".to_owned()].into());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(!retired_datasets.has_changed() && federation.engines[0].datasets().count() == 1);
         assert_eq!(federation.answer(0), JobAnswer::Accepted);

@@ -14,21 +14,21 @@ use crate::datasets::duplicates;
 use crate::state::storage::{DatasetRow, Source};
 
 /// Bytes of a version: enough that no two files share one by chance or on purpose.
-const BYTES: usize = 16;
+const VERSION_BYTES: usize = 16;
 
 /// The coarsest timestamp resolution of file systems. Two changes within it may have the same timestamp.
-const TICK: Duration = Duration::from_secs(2);
+const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(2);
 
 /// Computes the version of a file or folder, rereading only files whose metadata changed.
 #[derive(Debug)]
-pub struct Versions {
+pub struct VersionTracker {
     path: PathBuf,
     salt: Vec<u8>,
-    known: Known,
+    cache: HashCache,
 }
 
 /// Cached hashes by path, for files that existed at the last check and had not just been written.
-type Known = Arc<Mutex<BTreeMap<PathBuf, (FileStamp, String)>>>;
+type HashCache = Arc<Mutex<BTreeMap<PathBuf, (FileStamp, String)>>>;
 
 /// The metadata that changes when a file is written, replaced or redated.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,42 +39,42 @@ struct FileStamp {
     system: (u64, u64, i64, i64),
 }
 
-impl Versions {
+impl VersionTracker {
     /// Creates the tracker of a registered dataset. A different mapping gives a different version.
-    pub fn of(row: &DatasetRow, salt: &[u8]) -> Self {
-        Self::shared(Path::new(&row.path), &salted(&row.source, salt))
+    pub fn for_dataset(row: &DatasetRow, salt: &[u8]) -> Self {
+        Self::shared(Path::new(&row.path), &source_salt(&row.source, salt))
     }
 
     /// Creates a tracker that uses the process-wide cache, because every desk page asks again.
     fn shared(path: &Path, salt: &[u8]) -> Self {
-        static ALL: Mutex<BTreeMap<PathBuf, Known>> = Mutex::new(BTreeMap::new());
+        static ALL: Mutex<BTreeMap<PathBuf, HashCache>> = Mutex::new(BTreeMap::new());
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
-        Self { known: all.entry(path.to_owned()).or_default().clone(), ..Self::new(path, salt) }
+        Self { cache: all.entry(path.to_owned()).or_default().clone(), ..Self::new(path, salt) }
     }
 
     /// Creates a tracker for a file or folder.
     pub fn new(path: &Path, salt: &[u8]) -> Self {
-        Self { path: path.to_owned(), salt: salt.to_owned(), known: Known::default() }
+        Self { path: path.to_owned(), salt: salt.to_owned(), cache: HashCache::default() }
     }
 
     /// Returns the version of the current contents.
     ///
     /// # Errors
     /// Fails if the file is unreadable. The message contains its path and must stay at the agency.
-    pub fn now(&self) -> Result<String, String> {
-        self.at(SystemTime::now)
+    pub fn current(&self) -> Result<String, String> {
+        self.current_with_clock(SystemTime::now)
     }
 
     /// Returns the current version, using the given clock.
-    fn at(&self, clock: impl Fn() -> SystemTime) -> Result<String, String> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+    fn current_with_clock(&self, clock: impl Fn() -> SystemTime) -> Result<String, String> {
+        let mut known = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *known);
         // A folder's metadata does not reflect changes to its files, so check each file. That suffices because only
         // the system sets the ctime. A file that was just written could change again with the same timestamp, so it is
         // not cached. The folder is listed every time, which detects added, removed and renamed files.
         let content = duplicates::content_hash_by(&self.path, &mut |file, meta| {
             // Any later write changes the stamp, so the next check rereads the file.
-            let stamp = FileStamp::of(meta);
+            let stamp = FileStamp::from_metadata(meta);
             let (path, hash) = match before.remove_entry(file) {
                 Some((path, (then, hash))) if then == stamp => (path, hash),
                 _ => {
@@ -94,12 +94,12 @@ impl Versions {
             known.append(&mut before);
             format!("{}: {error}", self.path.display())
         })?;
-        Ok(of_content(&content, &self.salt))
+        Ok(from_content_hash(&content, &self.salt))
     }
 }
 
 /// Derives a dataset's salt from its format and mapping, so that they affect its version.
-pub fn salted(source: &Source, salt: &[u8]) -> Vec<u8> {
+pub fn source_salt(source: &Source, salt: &[u8]) -> Vec<u8> {
     if *source == Source::default() {
         return salt.to_owned();
     }
@@ -109,14 +109,14 @@ pub fn salted(source: &Source, salt: &[u8]) -> Vec<u8> {
 }
 
 /// The version of a file with this hash.
-pub fn of_content(content: &str, salt: &[u8]) -> String {
+pub fn from_content_hash(content: &str, salt: &[u8]) -> String {
     let digest =
         tributary_secagg::hash("tributary/dataset-version/v1", &[salt, content.as_bytes()]);
-    hex::encode(digest.0.get(..BYTES).unwrap_or(&digest.0))
+    hex::encode(digest.0.get(..VERSION_BYTES).unwrap_or(&digest.0))
 }
 
 impl FileStamp {
-    fn of(meta: &Metadata) -> Self {
+    fn from_metadata(meta: &Metadata) -> Self {
         let system = (meta.dev(), meta.ino(), meta.ctime(), meta.ctime_nsec());
         Self { length: meta.len(), modified: meta.modified().ok(), system }
     }
@@ -128,7 +128,7 @@ impl FileStamp {
         let since = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);
         let changed = UNIX_EPOCH.checked_add(since);
         let apart = |changed| now.duration_since(changed).unwrap_or_else(|early| early.duration());
-        changed.is_some_and(|changed| apart(changed) >= TICK)
+        changed.is_some_and(|changed| apart(changed) >= TIMESTAMP_RESOLUTION)
     }
 }
 
@@ -141,22 +141,22 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         std::fs::write(&path, "x\n1\n").unwrap();
-        let versions = Versions::new(&path, b"salt");
-        let first = versions.now().unwrap();
-        assert_eq!(versions.now().unwrap(), first);
+        let versions = VersionTracker::new(&path, b"salt");
+        let first = versions.current().unwrap();
+        assert_eq!(versions.current().unwrap(), first);
         std::fs::write(&path, "x\n2\n").unwrap();
-        let second = versions.now().unwrap();
+        let second = versions.current().unwrap();
         assert_ne!(second, first);
         // Replaced by a file of the same length, and put back.
         let other = dir.path().join("other.csv");
         std::fs::write(&other, "x\n1\n").unwrap();
         std::fs::rename(&other, &path).unwrap();
-        assert_eq!(versions.now().unwrap(), first);
-        assert_ne!(Versions::new(&path, b"pepper").now().unwrap(), first);
+        assert_eq!(versions.current().unwrap(), first);
+        assert_ne!(VersionTracker::new(&path, b"pepper").current().unwrap(), first);
         let content = duplicates::content_hash(&path).unwrap();
         assert!(!content.contains(&first) && !first.contains(&content[..8]));
         std::fs::remove_file(&path).unwrap();
-        assert!(versions.now().unwrap_err().contains("t.csv"));
+        assert!(versions.current().unwrap_err().contains("t.csv"));
     }
 
     #[test]
@@ -166,14 +166,16 @@ mod tests {
         std::fs::create_dir(dir.path().join("x")).unwrap();
         std::fs::write(file("1.txt"), "one").unwrap();
         std::fs::write(file("2.txt"), "two").unwrap();
-        let versions = Versions::new(dir.path(), b"salt");
-        let look = || versions.at(|| SystemTime::now() + TICK * 2).unwrap();
-        let anew = || Versions::new(dir.path(), b"salt").now().unwrap();
+        let versions = VersionTracker::new(dir.path(), b"salt");
+        let look = || {
+            versions.current_with_clock(|| SystemTime::now() + TIMESTAMP_RESOLUTION * 2).unwrap()
+        };
+        let anew = || VersionTracker::new(dir.path(), b"salt").current().unwrap();
         let first = look();
         assert_eq!((&look(), &anew()), (&first, &first));
         // The cached hash of an unmodified file is used.
         let remember = |name: &str, hash: &str| {
-            versions.known.lock().unwrap().get_mut(&file(name)).unwrap().1 = hash.to_owned();
+            versions.cache.lock().unwrap().get_mut(&file(name)).unwrap().1 = hash.to_owned();
         };
         remember("1.txt", "another");
         assert_ne!(look(), first);
@@ -183,7 +185,7 @@ mod tests {
         std::fs::rename(file("2.txt"), file("3.txt")).unwrap();
         let third = look();
         assert!(third != second && third == anew());
-        assert_eq!(versions.known.lock().unwrap().len(), 2, "what is gone is forgotten");
+        assert_eq!(versions.cache.lock().unwrap().len(), 2, "what is gone is forgotten");
     }
 
     /// Otherwise a file that is replaced within one clock tick by another of the same length would keep its version.
@@ -193,10 +195,12 @@ mod tests {
         let file = dir.path().join("1.txt");
         std::fs::write(&file, "one").unwrap();
         let written = std::fs::metadata(&file).unwrap().modified().unwrap();
-        let versions = Versions::new(dir.path(), b"salt");
-        for (after, remembered) in [(Duration::ZERO, 0), (TICK / 2, 0), (TICK * 2, 1)] {
-            versions.at(|| written + after).unwrap();
-            assert_eq!(versions.known.lock().unwrap().len(), remembered, "{after:?}");
+        let versions = VersionTracker::new(dir.path(), b"salt");
+        for (after, remembered) in
+            [(Duration::ZERO, 0), (TIMESTAMP_RESOLUTION / 2, 0), (TIMESTAMP_RESOLUTION * 2, 1)]
+        {
+            versions.current_with_clock(|| written + after).unwrap();
+            assert_eq!(versions.cache.lock().unwrap().len(), remembered, "{after:?}");
         }
     }
 
@@ -205,12 +209,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         std::fs::write(&path, "x\n1\n").unwrap();
-        let look = |salt: &[u8]| Versions::shared(&path, salt).at(|| SystemTime::now() + TICK * 2);
+        let look = |salt: &[u8]| {
+            VersionTracker::shared(&path, salt)
+                .current_with_clock(|| SystemTime::now() + TIMESTAMP_RESOLUTION * 2)
+        };
         look(b"salt").unwrap();
-        Versions::shared(&path, b"").known.lock().unwrap().get_mut(&path).unwrap().1 =
+        VersionTracker::shared(&path, b"").cache.lock().unwrap().get_mut(&path).unwrap().1 =
             "remembered".into();
-        assert_eq!(look(b"pepper").unwrap(), of_content("remembered", b"pepper"));
+        assert_eq!(look(b"pepper").unwrap(), from_content_hash("remembered", b"pepper"));
         std::fs::write(&path, "x\n12\n").unwrap();
-        assert_eq!(look(b"salt"), Versions::new(&path, b"salt").now());
+        assert_eq!(look(b"salt"), VersionTracker::new(&path, b"salt").current());
     }
 }

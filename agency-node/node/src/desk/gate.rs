@@ -14,7 +14,7 @@ use tributary_daemon::web::{self, AllowScripts, Session};
 use tributary_render::{Page, STYLE_PATH, Visitor};
 
 use super::service::{SCRIPT_PATH, Steward, passkey, sign_in};
-use super::{Desk, ENTER, FORM_BYTES, LEAVE, PageContent, Who};
+use super::{Desk, ENTER, LEAVE, MAX_FORM_BYTES, PageContent, SessionOwner};
 use crate::commands::support::context::CommandContext;
 use crate::state::audit;
 use crate::state::storage::Storage;
@@ -38,7 +38,7 @@ pub struct Visit {
     /// The desk's shared state.
     pub desk: Arc<Desk>,
     /// The steward, if the desk is a service.
-    pub steward: Who,
+    pub steward: SessionOwner,
     /// The session's CSRF token.
     pub token: String,
 }
@@ -70,13 +70,13 @@ impl Visit {
 
     /// The node's state, as a command about requests sees it.
     pub async fn context(&self) -> Result<CommandContext, PageContent> {
-        CommandContext::quiet(&self.desk.dir).await.map_err(refused)
+        CommandContext::load_quietly(&self.desk.dir).await.map_err(refused)
     }
 
     /// The node's state, which needs no policy.
     pub async fn storage(&self) -> Result<Storage, PageContent> {
         // Skip the head check, because a running daemon may be writing the ledger.
-        self.desk.dir.storage_as_it_is().await.map_err(refused)
+        self.desk.dir.storage_unchecked().await.map_err(refused)
     }
 }
 
@@ -87,7 +87,11 @@ pub fn problem(status: StatusCode, title: &str, text: &str) -> PageContent {
 
 /// The page for an address that this desk does not have.
 pub fn no_such_page() -> PageContent {
-    problem(StatusCode::NOT_FOUND, "There is no such page", "The available pages are listed at the top.")
+    problem(
+        StatusCode::NOT_FOUND,
+        "There is no such page",
+        "The available pages are listed at the top.",
+    )
 }
 
 /// Builds an error page with the message that a command would print.
@@ -108,7 +112,7 @@ pub async fn gate(State(desk): State<Arc<Desk>>, request: Request, next: Next) -
         };
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
-    let is_admitted = |session: &Session<Who>| match (&session.who, desk.service()) {
+    let is_admitted = |session: &Session<SessionOwner>| match (&session.user, desk.service()) {
         (Some(steward), Ok(service)) => service.still_admits(&desk.dir, steward),
         _ => true,
     };
@@ -118,12 +122,12 @@ pub async fn gate(State(desk): State<Arc<Desk>>, request: Request, next: Next) -
         Ok(request) => next.run(request).await,
         Err(problem) => problem.into_response(),
     };
-    framed(session.as_ref(), &address, response)
+    apply_layout(session.as_ref(), &address, response)
 }
 
 async fn admit(
     desk: Arc<Desk>,
-    session: Option<&Session<Who>>,
+    session: Option<&Session<SessionOwner>>,
     request: Request,
 ) -> Result<Request, PageContent> {
     let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
@@ -150,38 +154,42 @@ async fn admit(
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let text = "The form was not sent from a page of this session, or is too long. Open its page again.";
         let old = |status| problem(status, "Nothing was changed", text);
-        request = session.check_up_to(FORM_BYTES, request).await.map_err(old)?;
+        request = session.check_up_to(MAX_FORM_BYTES, request).await.map_err(old)?;
     }
     request.extensions_mut().insert(Visit {
         desk,
-        steward: session.who.clone(),
+        steward: session.user.clone(),
         token: session.form_token.clone(),
     });
     Ok(request)
 }
 
 /// Wraps page content in the site layout. Style sheets and redirects pass through unchanged.
-fn framed(session: Option<&Session<Who>>, address: &str, mut response: Response) -> Response {
-    let Some(sheet) = response.extensions_mut().remove::<PageContent>() else { return response };
+fn apply_layout(
+    session: Option<&Session<SessionOwner>>,
+    address: &str,
+    mut response: Response,
+) -> Response {
+    let Some(content) = response.extensions_mut().remove::<PageContent>() else { return response };
     // The name under which the audit log records this user's actions.
-    let steward = session.and_then(|session| session.who.as_deref());
-    let name = steward.map_or_else(audit::operator, |steward| steward.name.clone());
+    let steward = session.and_then(|session| session.user.as_deref());
+    let name = steward.map_or_else(audit::describe_account, |steward| steward.name.clone());
     let own_page = steward.map(|_| ("Passkey", passkey::PAGE));
     let sections: Vec<_> = SECTIONS.into_iter().chain(own_page).collect();
     let page = Page {
-        title: &sheet.title,
+        title: &content.title,
         site: SITE,
         sections: if session.is_some() { &sections } else { &[] },
         section: Page::section_of(&sections, address),
         visitor: session.map(|session| Visitor {
             name: &name,
-            leave: LEAVE,
+            sign_out_url: LEAVE,
             token: &session.form_token,
         }),
         reload: None,
-        main: &sheet.main,
+        main: &content.main,
     };
-    let mut framed = web::page(sheet.status, page.render(), sheet.reload);
+    let mut framed = web::html_response(content.status, page.render(), content.reload);
     // A sign-in sets cookies and redirects with a header.
     for name in [SET_COOKIE, REFRESH] {
         for value in response.headers().get_all(&name) {

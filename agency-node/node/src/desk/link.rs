@@ -14,23 +14,24 @@ impl Link {
     ///
     /// # Errors
     /// If there is no randomness.
-    pub fn draw() -> anyhow::Result<(Self, Zeroizing<String>)> {
+    pub fn generate() -> anyhow::Result<(Self, Zeroizing<String>)> {
         let mut bytes = Zeroizing::new([0_u8; 32]);
-        rand::fill(bytes.as_mut_slice()).map_err(|_| anyhow!("the system's random number generator failed"))?;
+        rand::fill(bytes.as_mut_slice())
+            .map_err(|_| anyhow!("the system's random number generator failed"))?;
         let secret = Zeroizing::new(hex::encode(bytes.as_slice()));
         Ok((Self(Mutex::new(Some(secret.clone()))), secret))
     }
 
     /// Consumes the link if `secret` matches.
-    pub fn take(&self, secret: &str) -> bool {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_it = kept.as_ref().is_some_and(|own| {
+    pub fn redeem(&self, secret: &str) -> bool {
+        let mut stored = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let matches = stored.as_ref().is_some_and(|own| {
             constant_time::verify_slices_are_equal(own.as_bytes(), secret.as_bytes()).is_ok()
         });
-        if is_it {
-            *kept = None;
+        if matches {
+            *stored = None;
         }
-        is_it
+        matches
     }
 }
 
@@ -40,9 +41,9 @@ mod tests {
 
     #[test]
     fn a_link_works_once_and_a_guess_does_not_use_it_up() {
-        let (link, secret) = Link::draw().unwrap();
-        assert!(!link.take("") && !link.take(&"0".repeat(64)));
-        assert!(link.take(&secret) && !link.take(&secret));
-        assert_ne!(*Link::draw().unwrap().1, *secret);
+        let (link, secret) = Link::generate().unwrap();
+        assert!(!link.redeem("") && !link.redeem(&"0".repeat(64)));
+        assert!(link.redeem(&secret) && !link.redeem(&secret));
+        assert_ne!(*Link::generate().unwrap().1, *secret);
     }
 }

@@ -4,13 +4,13 @@
 //! the agency's sign-in and passkeys. `gate.rs` admits requests. `pages/` has one file per page, which calls the same
 //! functions as the commands. The desk must not itself decide whether an approval or a card is valid.
 
+pub(crate) mod audit_verifier;
 mod gate;
 mod link;
 mod pages;
 pub(crate) mod service;
 #[cfg(test)]
 mod tests;
-pub(crate) mod verified;
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -41,7 +41,7 @@ const ENTER: &str = "/enter/{secret}";
 const LEAVE: &str = "/leave";
 
 /// Maximum size of a form in bytes, which fits the largest card after URL encoding.
-const FORM_BYTES: usize = 4 * MAX_CARD_BYTES;
+const MAX_FORM_BYTES: usize = 4 * MAX_CARD_BYTES;
 
 /// The content of a page.
 type PageContent = web::PageContent<Markup>;
@@ -53,14 +53,14 @@ struct Desk {
     key: Option<PathBuf>,
     /// The only name by which the desk answers, with its port.
     host: String,
-    sessions: Sessions<Who>,
+    sessions: Sessions<SessionOwner>,
     entrance: Entrance,
     /// The verified prefix of the audit log.
-    record: tokio::sync::Mutex<verified::Verified>,
+    audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
 }
 
 /// The owner of a session: a steward in service mode, or `None` for the user of the link.
-type Who = Option<Arc<Steward>>;
+type SessionOwner = Option<Arc<Steward>>;
 
 /// The authentication method.
 enum Entrance {
@@ -79,18 +79,18 @@ impl Desk {
 }
 
 /// A desk whose port is bound.
-pub struct Listening {
+pub struct DeskServer {
     listener: TcpListener,
     tls: Option<Tls>,
     desk: Arc<Desk>,
 }
 
-impl Listening {
+impl DeskServer {
     /// Binds a loopback port, or any free one for 0. Also returns the link that opens the desk.
     ///
     /// # Errors
     /// If another program has the port, or there is no randomness.
-    pub async fn begin(
+    pub async fn bind_local(
         dir: DataDir,
         key: Option<PathBuf>,
         port: u16,
@@ -100,7 +100,7 @@ impl Listening {
             .with_context(|| format!("--port {port}: is another program using it?"))?;
         let address = listener.local_addr()?;
         let host = address.to_string();
-        let (link, secret) = Link::draw()?;
+        let (link, secret) = Link::generate()?;
         let entrance = Zeroizing::new(format!("http://{host}/enter/{}", *secret));
         // A steward of several agencies has several desks open.
         let sessions = Sessions::new(&format!("tributary-desk-{}", address.port()), false);
@@ -110,7 +110,7 @@ impl Listening {
             host,
             sessions,
             entrance: Entrance::Link(link),
-            record: Default::default(),
+            audit_verifier: Default::default(),
         };
         Ok((Self { listener, tls: None, desk: Arc::new(desk) }, entrance))
     }
@@ -119,7 +119,7 @@ impl Listening {
     ///
     /// # Errors
     /// If another program has the port, or a file that the settings name cannot be used.
-    pub async fn service(dir: DataDir, config: &DeskConfig) -> anyhow::Result<Self> {
+    pub async fn bind_service(dir: DataDir, config: &DeskConfig) -> anyhow::Result<Self> {
         let (service, tls) = Service::new(&dir, config)?;
         let listener = TcpListener::bind(config.listen).await.with_context(|| {
             format!("desk.listen {}: is another program using it?", config.listen)
@@ -128,7 +128,8 @@ impl Listening {
         let (host, sessions) =
             (host.to_owned(), Sessions::new("tributary-desk", scheme == "https"));
         let entrance = Entrance::SignIn(Box::new(service));
-        let desk = Desk { dir, key: None, host, sessions, entrance, record: Default::default() };
+        let desk =
+            Desk { dir, key: None, host, sessions, entrance, audit_verifier: Default::default() };
         Ok(Self { listener, tls, desk: Arc::new(desk) })
     }
 
@@ -144,21 +145,23 @@ fn router(desk: Arc<Desk>) -> Router {
         Entrance::Link(_) => {
             Router::new().route(ENTER, get(pages::enter::ask).post(pages::enter::enter))
         }
-        Entrance::SignIn(_) => service::routes()
-            .route(service::passkey::CONFIRM, post(pages::confirm::confirm).get(web::stay)),
+        Entrance::SignIn(_) => service::routes().route(
+            service::passkey::CONFIRM,
+            post(pages::confirm::confirm).get(web::ignore_sign_out_get),
+        ),
     };
     entrance
-        .route(STYLE_PATH, get(|| async { web::style(SITE_STYLE) }))
-        .route(LEAVE, post(pages::enter::leave).get(web::stay))
+        .route(STYLE_PATH, get(|| async { web::stylesheet_response(SITE_STYLE) }))
+        .route(LEAVE, post(pages::enter::leave).get(web::ignore_sign_out_get))
         .route("/", get(pages::home::page))
         .route("/requests", get(pages::requests::page))
         .route("/requests/{hash}", get(pages::request::page).post(pages::decision::decide))
         .route("/cards", get(pages::cards::page))
         .route("/cards/{dataset}", get(pages::card::page).post(pages::card::change))
         .route("/budget", get(pages::budget::page))
-        .route("/record", get(pages::record::page))
+        .route("/record", get(pages::audit_log::page))
         .route("/datasets", get(pages::datasets::page))
         .layer(from_fn_with_state(desk.clone(), gate::gate))
-        .layer(DefaultBodyLimit::max(FORM_BYTES))
+        .layer(DefaultBodyLimit::max(MAX_FORM_BYTES))
         .with_state(desk)
 }

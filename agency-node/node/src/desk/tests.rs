@@ -6,14 +6,14 @@ use tokio::net::TcpStream;
 use tributary_job::Operation;
 
 use super::*;
-use crate::book::Book;
-use crate::commands::requests::approval::Approving;
+use crate::budget_ledger::BudgetLedger;
+use crate::commands::requests::approval::ApprovalTerms;
 use crate::commands::requests::decide::record_refusal;
 use crate::commands::requests::studies;
 use crate::commands::support::context::CommandContext;
 use crate::consent::{Approval, Decision};
 use crate::fixtures::steward::{POLICY, offer, register, waiting, waiting_for};
-use crate::fixtures::{charge, cost, enrolled, questions};
+use crate::fixtures::{charge, cost, enrolled_data_dir, questions};
 use crate::state::audit;
 
 const SCRIPT: &str = "<script>alert(1)</script>";
@@ -34,7 +34,7 @@ pub(super) struct Site {
 impl Site {
     /// Starts the desk of a directory, without a session.
     async fn open(dir: &DataDir, key: Option<PathBuf>) -> Self {
-        let (desk, link) = Listening::begin(dir.clone(), key, 0).await.unwrap();
+        let (desk, link) = DeskServer::bind_local(dir.clone(), key, 0).await.unwrap();
         let (host, socket) = (desk.desk.host.clone(), desk.listener.local_addr().unwrap());
         tokio::spawn(desk.serve());
         let link = link.strip_prefix(&format!("http://{host}")).unwrap().to_owned();
@@ -118,12 +118,12 @@ pub(super) fn check_form(page: &str, path: &str) {
 }
 
 pub(super) async fn read(dir: &DataDir) -> CommandContext {
-    CommandContext::quiet(dir).await.unwrap()
+    CommandContext::load_quietly(dir).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_link_opens_the_desk_once_and_nothing_is_shown_without_it() {
-    let (_root, dir) = enrolled();
+    let (_root, dir) = enrolled_data_dir();
     let site = Site::open(&dir, None).await;
     for path in PAGES.into_iter().chain(["/requests/abcdef", "/anything"]) {
         let answer = site.get(path).await;
@@ -142,7 +142,7 @@ async fn the_link_opens_the_desk_once_and_nothing_is_shown_without_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_desks_stay_open_in_one_browser() {
-    let (_root, dir) = enrolled();
+    let (_root, dir) = enrolled_data_dir();
     let (one, two) = (Site::enter(&dir, None).await, Site::enter(&dir, None).await);
     // Browsers share cookies across ports, so each desk needs its own cookie name.
     let name = |site: &Site| site.cookie.split('=').next().map(str::to_owned);
@@ -151,7 +151,7 @@ async fn two_desks_stay_open_in_one_browser() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_host_name_is_refused_whoever_asks() {
-    let (_root, dir) = enrolled();
+    let (_root, dir) = enrolled_data_dir();
     let site = Site::enter(&dir, None).await;
     let port = site.host.split(':').nth(1).unwrap();
     assert_eq!(status(&site.get("/").await), 200);
@@ -165,7 +165,7 @@ async fn another_host_name_is_refused_whoever_asks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_page_answers_on_a_fresh_directory() {
-    let (_root, dir) = enrolled();
+    let (_root, dir) = enrolled_data_dir();
     let site = Site::enter(&dir, None).await;
     for path in PAGES {
         let page = site.get(path).await;
@@ -190,7 +190,7 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
     let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
     let card = questions::card("x = { about = \"a number\" }").remove("d").unwrap();
     storage.publish_card("d", 1, &card).await.unwrap();
-    let mut book = Book::replay(&storage.book().await.unwrap()).unwrap();
+    let mut book = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
     let (at, curve) = ("2026-01-03T00:00:00Z", tributary_dp::subsampled_gaussian(1.0, 20.0));
     let cost = cost(&[(Operation::Training, 20.0, 3)]);
     let reserved = book.reserve("d", &job, &cost, at, &identity).unwrap().unwrap();
@@ -265,18 +265,18 @@ async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
     let by_form = read(&dir).await;
     let study = studies::find(&by_form, &hash).await.unwrap().unwrap();
     assert_eq!(study.state(&by_form).state, "approved");
-    let terms = Approving {
+    let terms = ApprovalTerms {
         expires: Duration::days(30),
         any_version: true,
         own_networks: true,
-        seen: None,
+        expected_version: None,
     };
     studies::approve(&by_form, &study, &jane, terms).await.unwrap();
     let by_command = read(&dir).await;
     assert_eq!(signed(&by_form), signed(&by_command));
     let record = by_command.storage.audit_lines().await.unwrap();
     let decided = record.iter().filter(|line| line.contains("\"event\":\"study-approved\""));
-    let operator = serde_json::json!(audit::operator()).to_string();
+    let operator = serde_json::json!(audit::describe_account()).to_string();
     assert_eq!(decided.filter(|line| line.contains(&operator)).count(), 2, "{record:?}");
 
     let revoke = [("what", "revoke"), ("reason", "another purpose")];
@@ -307,10 +307,7 @@ async fn a_job_is_approved_for_the_version_that_was_shown() {
     assert!(site.get(&address).await.contains("Revoke the approval"));
     let back = [("what", "take-back"), ("reason", "I have read it again")];
     let answer = site.form(&address, &back).await;
-    assert!(
-        answer.contains("the approval by jane is revoked; its work stops"),
-        "{answer}"
-    );
+    assert!(answer.contains("the approval by jane is revoked; its work stops"), "{answer}");
     assert!(!site.get(&address).await.contains("Revoke the approval"));
 }
 

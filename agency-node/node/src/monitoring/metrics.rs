@@ -14,13 +14,13 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Unit;
-use tributary_daemon::follow::FollowMetrics;
-use tributary_daemon::metrics::{MetricSet, gauge};
-use tributary_daemon::observe::Observed;
+use tributary_daemon::metrics::{MetricSet, bytes_gauge_value};
+use tributary_daemon::monitoring::MonitoringSource;
+use tributary_daemon::notifications::FollowMetrics;
 use tributary_transport::pki::certificate::{leaf_from_pem, validity};
 use tributary_wire::session::{FromNode, ToNode};
 
-use crate::engine::{Engine, Output, Record};
+use crate::engine::{Engine, Output, StateChange};
 use crate::monitoring::status_file::StatusFile;
 
 /// The certificate chain in a node's data directory.
@@ -46,7 +46,7 @@ type Real = Gauge<f64, std::sync::atomic::AtomicU64>;
 pub struct Metrics {
     set: MetricSet,
     chain: PathBuf,
-    seen: Mutex<Seen>,
+    seen: Mutex<LastObserved>,
     /// The status file for local commands.
     status_file: StatusFile,
     ready: Gauge,
@@ -75,7 +75,7 @@ pub struct Metrics {
 
 /// The state observed at the last session and frame.
 #[derive(Debug, Default)]
-struct Seen {
+struct LastObserved {
     jobs: Vec<String>,
     /// The budget ledger's length when the budgets were last read.
     entries: u64,
@@ -102,46 +102,52 @@ impl Metrics {
         Self {
             chain: data_dir.join(CHAIN),
             seen: Mutex::default(),
-            status_file: StatusFile::begin(data_dir),
-            ready: set.made("ready", "Whether there is a session and a policy, as /readyz says"),
-            connected: set.made("connected", "Whether the session is open"),
-            sessions: set.made("sessions", "Sessions that were opened"),
-            job: set.made("job", "A training job in progress; no sample if there is none"),
-            progress: set
-                .made("job_progress", "Fraction of a training job's rounds that are certified here"),
-            round: set.made("job_round", "Certified rounds of the oldest training job here"),
-            rounds: set.made("job_rounds", "Total rounds of the oldest training job"),
+            status_file: StatusFile::new(data_dir),
+            ready: set
+                .register("ready", "Whether there is a session and a policy, as /readyz says"),
+            connected: set.register("connected", "Whether the session is open"),
+            sessions: set.register("sessions", "Sessions that were opened"),
+            job: set.register("job", "A training job in progress; no sample if there is none"),
+            progress: set.register(
+                "job_progress",
+                "Fraction of a training job's rounds that are certified here",
+            ),
+            round: set.register("job_round", "Certified rounds of the oldest training job here"),
+            rounds: set.register("job_rounds", "Total rounds of the oldest training job"),
             certified: set
-                .made("rounds_certified", "Rounds whose certified state this node adopted"),
-            given_up: set.made("attempts_given_up", "Attempts that this node abandoned"),
-            charges: set.made("charges", "Attempts charged to a budget"),
-            unanswered: set.made(
+                .register("rounds_certified", "Rounds whose certified state this node adopted"),
+            given_up: set.register("attempts_given_up", "Attempts that this node abandoned"),
+            charges: set.register("charges", "Attempts charged to a budget"),
+            unanswered: set.register(
                 "requests_waiting",
                 "Jobs and studies that wait for a data steward to decide",
             ),
-            conflicts: set.made(
+            conflicts: set.register(
                 "record_conflicts",
                 "Signed checkpoints of the aggregator's job log that contradict earlier ones",
             ),
-            work_seconds: set
-                .timed("work_duration", "Time to work on a frame: training, masking, checking"),
-            received: set.bytes("received", "Protocol frames and states received"),
-            sent: set.bytes("sent", "Protocol frames handed to the connection"),
-            left: set.made("budget_epsilon_left", "Epsilon that is neither spent nor reserved"),
-            spent: set.made("budget_epsilon_spent", "Epsilon that is spent"),
-            not_after: set.with(
+            work_seconds: set.register_duration(
+                "work_duration",
+                "Time to work on a frame: training, masking, checking",
+            ),
+            received: set.register_bytes("received", "Protocol frames and states received"),
+            sent: set.register_bytes("sent", "Protocol frames handed to the connection"),
+            left: set.register("budget_epsilon_left", "Epsilon that is neither spent nor reserved"),
+            spent: set.register("budget_epsilon_spent", "Epsilon that is spent"),
+            not_after: set.register_with_unit(
                 "certificate_not_after_timestamp",
                 Unit::Seconds,
                 "Unix time at which the node's certificate expires; 0 if it cannot be read",
                 Gauge::default(),
             ),
-            skew: set.with(
+            skew: set.register_with_unit(
                 "clock_skew",
                 Unit::Seconds,
                 "How far this machine's clock is ahead of the aggregator's",
                 Gauge::default(),
             ),
-            resident: set.bytes("process_resident_memory", "Memory of this process in use"),
+            resident: set
+                .register_bytes("process_resident_memory", "Memory of this process in use"),
             follow: FollowMetrics::new(&mut set),
             set,
         }
@@ -163,13 +169,13 @@ impl Metrics {
     }
 
     /// Records the reason why there is no session.
-    pub fn no_session(&self, reason: &str) {
+    pub fn set_offline(&self, reason: &str) {
         self.seen().offline = Some(reason.to_owned());
         self.status_file.offline(reason);
     }
 
     /// Records the policy's problem, if any.
-    pub fn policy(&self, problem: Option<&str>) {
+    pub fn set_policy_problem(&self, problem: Option<&str>) {
         let mut seen = self.seen();
         if seen.no_policy.as_deref() != problem {
             seen.no_policy = problem.map(str::to_owned);
@@ -183,14 +189,14 @@ impl Metrics {
     }
 
     /// Records the skew between this machine's clock and the aggregator's, both in Unix seconds.
-    pub fn clock_skew(&self, own: u64, theirs: u64) {
+    pub fn clock_skew(&self, own: u64, remote: u64) {
         let seconds = |time| i64::try_from(time).unwrap_or(i64::MAX);
-        self.skew.set(seconds(own).saturating_sub(seconds(theirs)));
+        self.skew.set(seconds(own).saturating_sub(seconds(remote)));
     }
 
     /// Records a frame from the aggregator.
     pub fn received(&self, frame: &ToNode) {
-        self.status_file.heard(frame);
+        self.status_file.record_frame(frame);
         let bytes = match frame {
             ToNode::Secagg(secagg) => secagg.frame.len(),
             ToNode::StateChunk(chunk) => chunk.data.len(),
@@ -201,13 +207,13 @@ impl Metrics {
     }
 
     /// Passes the engine's outputs to the status file.
-    pub fn noted(&self, outputs: &[Output]) {
-        self.status_file.noted(outputs);
+    pub fn record_outputs(&self, outputs: &[Output]) {
+        self.status_file.record_outputs(outputs);
     }
 
     /// Records the duration and outputs of handling a frame.
-    pub fn handled(&self, took: Duration, outputs: &[Output]) {
-        self.noted(outputs);
+    pub fn record_frame(&self, took: Duration, outputs: &[Output]) {
+        self.record_outputs(outputs);
         self.work_seconds.observe(took.as_secs_f64());
         for output in outputs {
             match output {
@@ -215,12 +221,12 @@ impl Metrics {
                 Output::Send(FromNode::Secagg(frame)) => {
                     self.sent.inc_by(frame.frame.len() as u64);
                 }
-                Output::Persist(Record::State { .. }) => drop(self.certified.inc()),
-                Output::Persist(Record::Checkpoint { conflict: Some(_), .. }) => {
+                Output::Persist(StateChange::State { .. }) => drop(self.certified.inc()),
+                Output::Persist(StateChange::Checkpoint { conflict: Some(_), .. }) => {
                     self.conflicts.inc();
                 }
-                Output::Persist(Record::Book(entry))
-                    if entry.kind == crate::book::entry::CHARGED =>
+                Output::Persist(StateChange::Ledger(entry))
+                    if entry.kind == crate::budget_ledger::entry::CHARGED =>
                 {
                     self.charges.inc();
                 }
@@ -235,8 +241,8 @@ impl Metrics {
     }
 
     /// Updates the job and budget metrics from the engine.
-    pub fn show(&self, engine: &Engine) {
-        self.status_file.show(engine);
+    pub fn observe_engine(&self, engine: &Engine) {
+        self.status_file.observe_engine(engine);
         let mut seen = self.seen();
         let jobs = engine.training_jobs();
         let names: Vec<_> = jobs.iter().map(|job| job.manifest().spec.name.clone()).collect();
@@ -256,14 +262,14 @@ impl Metrics {
         self.round.set(round.into());
         self.rounds.set(rounds.into());
         // Converting to epsilon is slow, so do it only when the ledger has grown.
-        let entries = engine.book().head().length + 1;
+        let entries = engine.ledger().head().length + 1;
         if entries == seen.entries {
             return;
         }
         seen.entries = entries;
         let statuses: BTreeMap<&str, _> = engine
             .datasets()
-            .filter_map(|name| Some((name, engine.book().status(name)?)))
+            .filter_map(|name| Some((name, engine.ledger().status(name)?)))
             .collect();
         for (name, status) in statuses {
             let dataset = Dataset { dataset: name.to_owned() };
@@ -272,7 +278,7 @@ impl Metrics {
         }
     }
 
-    fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
+    fn seen(&self) -> std::sync::MutexGuard<'_, LastObserved> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -284,12 +290,12 @@ impl Metrics {
     }
 }
 
-impl Observed for Metrics {
+impl MonitoringSource for Metrics {
     fn metrics(&self) -> String {
-        self.ready.set(Observed::ready(self).is_ok().into());
+        self.ready.set(MonitoringSource::ready(self).is_ok().into());
         self.not_after.set(self.certificate_end().unwrap_or(0));
-        self.resident.set(gauge(tributary_process::resident_bytes()));
-        self.set.text()
+        self.resident.set(bytes_gauge_value(tributary_process::resident_bytes()));
+        self.set.encode_text()
     }
 
     fn ready(&self) -> Result<(), String> {
@@ -314,14 +320,14 @@ mod tests {
         let metrics = Metrics::new(dir.path());
         let mut federation = Federation::new(JOB).taking_two().accepted();
         federation.change(|manifest| manifest.spec.name = "other".into());
-        metrics.show(&federation.accepted().engines[0]);
+        metrics.observe_engine(&federation.accepted().engines[0]);
         let text = metrics.metrics();
         for name in ["toy", "other"] {
             let labels = format!("{{job=\"{name}\",job_name=\"{name}\"}}");
             assert!(text.contains(&format!("tributary_node_job{labels} 1\n")), "{text}");
             assert!(text.contains(&format!("tributary_node_job_progress{labels} 0")), "{text}");
         }
-        metrics.show(&Federation::new(JOB).engines[0]);
+        metrics.observe_engine(&Federation::new(JOB).engines[0]);
         assert!(!metrics.metrics().contains("job_name="));
     }
 
@@ -330,19 +336,19 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let metrics = Metrics::new(dir.path());
         assert!(metrics.ready().unwrap_err().contains("yet"));
-        metrics.no_session("connection refused");
+        metrics.set_offline("connection refused");
         assert!(metrics.ready().unwrap_err().contains("connection refused"));
         let session = metrics.session();
         metrics.ready().unwrap();
-        metrics.policy(Some("no policy at x"));
+        metrics.set_policy_problem(Some("no policy at x"));
         assert_eq!(metrics.ready().unwrap_err(), "no policy at x");
         assert!(metrics.metrics().contains("tributary_node_ready 0\n"));
-        metrics.policy(None);
+        metrics.set_policy_problem(None);
         metrics.ready().unwrap();
         let federation = Federation::new(JOB);
-        metrics.show(&federation.engines[0]);
+        metrics.observe_engine(&federation.engines[0]);
         metrics.unanswered(2);
-        metrics.handled(Duration::from_millis(30), &[Output::Send(FromNode::Heartbeat)]);
+        metrics.record_frame(Duration::from_millis(30), &[Output::Send(FromNode::Heartbeat)]);
         let text = metrics.metrics();
         for line in [
             "tributary_node_ready 1",

@@ -1,5 +1,5 @@
 //! What operators see of a running node: metrics, notifications and the status file.
 
 pub mod metrics;
-pub(crate) mod notices;
+pub(crate) mod notifications;
 pub mod status_file;

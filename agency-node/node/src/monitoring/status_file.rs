@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
-use tributary_job::MAX_WAITING_QUESTIONS;
+use tributary_job::MAX_WAITING_QUERIES;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
 use tributary_wire::session::{FromNode, JobAnswer, JobReply, RefusalCode, RefusalDetail, ToNode};
 
@@ -54,22 +54,22 @@ pub struct StatusFile {
 }
 
 /// A paused job's hash with the reason.
-type Still = ([u8; 32], String);
+type PausedJob = ([u8; 32], String);
 
 #[derive(Debug, Default)]
 struct State {
     status: DaemonStatus,
     /// The paused training jobs and queries, newest last.
-    still: Vec<Still>,
+    paused: Vec<PausedJob>,
     /// The paused jobs of the previous session, kept because the engine gives each reason only once.
-    before: Vec<Still>,
+    previously_paused: Vec<PausedJob>,
     /// The aggregator's reason for leaving this node idle.
     idle: Option<String>,
 }
 
 impl StatusFile {
     /// Creates the file for a daemon that has just started.
-    pub fn begin(data_dir: &Path) -> Self {
+    pub fn new(data_dir: &Path) -> Self {
         let now = timestamp();
         let status = DaemonStatus { started: now.clone(), since: now, ..DaemonStatus::default() };
         let status_file = Self { path: data_dir.join(FILE), state: Mutex::default() };
@@ -84,8 +84,8 @@ impl StatusFile {
                 state.status.since = timestamp();
             }
             (state.status.connected, state.status.problem) = (true, None);
-            if !state.still.is_empty() {
-                state.before = std::mem::take(&mut state.still);
+            if !state.paused.is_empty() {
+                state.previously_paused = std::mem::take(&mut state.paused);
             }
             state.idle = None;
         });
@@ -108,7 +108,7 @@ impl StatusFile {
     }
 
     /// Updates the idle reason from a frame of the aggregator.
-    pub fn heard(&self, frame: &ToNode) {
+    pub fn record_frame(&self, frame: &ToNode) {
         let idle = match frame {
             ToNode::Idle { text } => Some(text.to_string()),
             ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::JobEnd(_) => None,
@@ -118,7 +118,7 @@ impl StatusFile {
     }
 
     /// Updates the paused jobs from the engine's outputs.
-    pub fn noted(&self, outputs: &[Output]) {
+    pub fn record_outputs(&self, outputs: &[Output]) {
         let mut why = None;
         for output in outputs {
             match output {
@@ -126,11 +126,11 @@ impl StatusFile {
                     Event::JobPaused { why: words, .. } | Event::RequestOpened { why: words, .. },
                 ) => why = Some(words.clone()),
                 Output::Audit(Event::JobEnded { job, .. }) => self.change(|state| {
-                    state.still.retain(|(still, _)| hex::encode(still) != *job);
+                    state.paused.retain(|(still, _)| hex::encode(still) != *job);
                 }),
                 Output::Send(FromNode::JobReply(reply)) => {
                     let why = why.take();
-                    self.change(|state| state.answered(reply, why));
+                    self.change(|state| state.record_reply(reply, why));
                 }
                 _ => {}
             }
@@ -138,9 +138,9 @@ impl StatusFile {
     }
 
     /// Updates the reason for waiting from the engine's state.
-    pub fn show(&self, engine: &Engine) {
+    pub fn observe_engine(&self, engine: &Engine) {
         self.change(|state| {
-            let known = state.still.last().map(|(_, why)| why).or(state.idle.as_ref());
+            let known = state.paused.last().map(|(_, why)| why).or(state.idle.as_ref());
             let furthest = engine.training_jobs().iter().max_by_key(|job| job.state().completed);
             let (words, is_news) = match (known, furthest) {
                 _ if !state.status.connected => (None, false),
@@ -179,9 +179,9 @@ impl StatusFile {
 }
 
 impl State {
-    fn answered(&mut self, reply: &JobReply, why: Option<String>) {
-        let known = take(&mut self.still, reply.job);
-        let known = known.or_else(|| take(&mut self.before, reply.job));
+    fn record_reply(&mut self, reply: &JobReply, why: Option<String>) {
+        let known = take_reason(&mut self.paused, reply.job);
+        let known = known.or_else(|| take_reason(&mut self.previously_paused, reply.job));
         let JobAnswer::Refused { code, detail, .. } = &reply.answer else { return };
         if !matches!(code, RefusalCode::NotApproved | RefusalCode::OutsideHours) {
             return;
@@ -193,15 +193,15 @@ impl State {
             (None, Some(known)) => known,
             (None, None) => code.to_string(),
         };
-        self.still.push((reply.job, why));
-        if self.still.len() > MAX_WAITING_QUESTIONS + MAX_TRAINING_JOBS as usize {
-            self.still.remove(0);
+        self.paused.push((reply.job, why));
+        if self.paused.len() > MAX_WAITING_QUERIES + MAX_TRAINING_JOBS as usize {
+            self.paused.remove(0);
         }
     }
 }
 
 /// Removes and returns the reason why a job is paused.
-fn take(jobs: &mut Vec<Still>, job: [u8; 32]) -> Option<String> {
+fn take_reason(jobs: &mut Vec<PausedJob>, job: [u8; 32]) -> Option<String> {
     let at = jobs.iter().position(|(known, _)| *known == job)?;
     Some(jobs.remove(at).1)
 }
@@ -230,46 +230,46 @@ mod tests {
     fn the_file_says_since_when_and_what_is_waited_for() {
         let dir = tempfile::tempdir().unwrap();
         let status = || DaemonStatus::read(dir.path()).unwrap();
-        let status_file = StatusFile::begin(dir.path());
+        let status_file = StatusFile::new(dir.path());
         assert!(!status().connected && !status().started.is_empty() && status().problem.is_none());
         status_file.offline("connection refused");
         assert_eq!(status().problem.as_deref(), Some("connection refused"));
         let federation = Federation::new(JOB);
         let engine = &federation.engines[0];
-        status_file.show(engine);
+        status_file.observe_engine(engine);
         assert_eq!(status().waits, None, "without a session that is the reason");
         status_file.connected();
-        status_file.show(engine);
+        status_file.observe_engine(engine);
         assert!(status().connected && status().problem.is_none());
         assert!(status().waits.unwrap().contains("has offered no job"));
 
         let (job, why) = (hex::encode([7; 32]), "waits for jane".to_owned());
         let opened = Output::Audit(Event::RequestOpened { job: job.clone(), why });
-        status_file.noted(&[opened, reply(Some(RefusalCode::NotApproved))]);
-        status_file.show(engine);
+        status_file.record_outputs(&[opened, reply(Some(RefusalCode::NotApproved))]);
+        status_file.observe_engine(engine);
         assert_eq!(status().waits.as_deref(), Some("not-approved: waits for jane"));
         // The detailed reason is not repeated in the next session.
         status_file.connected();
-        status_file.noted(&[reply(Some(RefusalCode::NotApproved))]);
-        status_file.show(engine);
+        status_file.record_outputs(&[reply(Some(RefusalCode::NotApproved))]);
+        status_file.observe_engine(engine);
         assert_eq!(status().waits.as_deref(), Some("not-approved: waits for jane"));
-        status_file.noted(&[reply(None)]);
-        status_file.show(engine);
+        status_file.record_outputs(&[reply(None)]);
+        status_file.observe_engine(engine);
         assert!(status().waits.unwrap().contains("has offered no job"));
 
         // A deferred query is also listed for as long as it waits.
-        status_file.noted(&[reply(Some(RefusalCode::OutsideHours))]);
+        status_file.record_outputs(&[reply(Some(RefusalCode::OutsideHours))]);
         let question = reply_of([8; 32], Some(RefusalCode::NotApproved));
         let ended =
             Output::Audit(Event::JobEnded { job: hex::encode([8; 32]), outcome: String::new() });
         for (output, expected) in [(question, "not-approved"), (ended, "outside-hours")] {
-            status_file.noted(&[output]);
-            status_file.show(engine);
+            status_file.record_outputs(&[output]);
+            status_file.observe_engine(engine);
             assert_eq!(status().waits.as_deref(), Some(expected));
         }
-        status_file.noted(&[reply(None)]);
-        status_file.heard(&ToNode::Idle { text: Text::clipped("others are ahead") });
-        status_file.show(engine);
+        status_file.record_outputs(&[reply(None)]);
+        status_file.record_frame(&ToNode::Idle { text: Text::clipped("others are ahead") });
+        status_file.observe_engine(engine);
         assert_eq!(status().waits.as_deref(), Some("others are ahead"));
         status_file.policy(Some("gone"));
         assert_eq!(status().policy.as_deref(), Some("gone"));
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn data_that_cannot_be_read_wait_for_no_person() {
         let dir = tempfile::tempdir().unwrap();
-        let status_file = StatusFile::begin(dir.path());
+        let status_file = StatusFile::new(dir.path());
         status_file.connected();
         let (job, code) = (hex::encode([7; 32]), RefusalCode::NotApproved);
         let why = "the dataset d cannot be read now: /srv/d.csv: no such file".to_owned();
@@ -286,15 +286,15 @@ mod tests {
         let detail = Some(RefusalDetail::DatasetUnreadable);
         let answer = JobAnswer::Refused { code, detail, text: Text::clipped("any wording") };
         let said = FromNode::JobReply(JobReply { job: [7; 32], answer, source: None });
-        status_file.noted(&[Output::Audit(paused), Output::Send(said)]);
-        status_file.show(&Federation::new(JOB).engines[0]);
+        status_file.record_outputs(&[Output::Audit(paused), Output::Send(said)]);
+        status_file.observe_engine(&Federation::new(JOB).engines[0]);
         assert_eq!(DaemonStatus::read(dir.path()).unwrap().waits, Some(why));
     }
 
     #[test]
     fn a_file_that_cannot_be_written_says_nothing_old() {
         let dir = tempfile::tempdir().unwrap();
-        let status_file = StatusFile::begin(&dir.path().join("gone"));
+        let status_file = StatusFile::new(&dir.path().join("gone"));
         status_file.connected();
         assert_eq!(DaemonStatus::read(&dir.path().join("gone")), None);
         std::fs::write(dir.path().join(FILE), "{\"connected\": true, \"newer\": 1}").unwrap();

@@ -10,23 +10,23 @@ use std::time::Duration;
 
 use anyhow::bail;
 use tributary_daemon::process::ignore_hangups;
-use tributary_daemon::{logs, observe};
+use tributary_daemon::{logs, monitoring};
 use tributary_dp::SecretRng;
 use tributary_training::TrainerKind;
 use tributary_transport::{Backoff, ClientOptions, Proxy, TransportError};
 
-use self::node::{Node, Origin};
+use self::node::{Node, NodeSettings};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::engine::Engine;
 use crate::monitoring::metrics::Metrics;
-use crate::monitoring::notices::Notices;
+use crate::monitoring::notifications::NotificationTasks;
 use crate::renewal::CertificateRenewal;
-use crate::session::{self, Ended, OperatorState, SessionResources};
-use crate::state::aside;
+use crate::session::{self, OperatorState, SessionEnd, SessionResources};
 use crate::state::disk;
 use crate::state::gate::Gate;
 use crate::state::halt::Marks;
+use crate::state::ledger_handover;
 use crate::state::lock::DirLock;
 use crate::state::storage::Storage;
 use crate::stop::{self, Stopping, stop_requested};
@@ -40,22 +40,22 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     let mut lock = dir.lock("serve").map_err(|e| disk::explain(dir.path(), e.into()))?;
     let config = dir.config()?;
     logs::init(config.log_json);
-    tributary_daemon::fips::admit(config.require_fips)?;
+    tributary_daemon::fips::check_requirement(config.require_fips)?;
     let metrics = Metrics::new(dir.path());
     let metrics = Arc::new(match &config.tls {
         Some(own) => metrics.with_certificate(dir.path().join(&own.certificate)),
         None => metrics,
     });
     let observer = match config.metrics {
-        Some(address) => Some(observe::bind(address).await.map_err(anyhow::Error::msg)?),
+        Some(address) => Some(monitoring::bind(address).await.map_err(anyhow::Error::msg)?),
         None => None,
     };
-    let origin = Origin { dir, config: &config, trainer };
+    let origin = NodeSettings { dir, config: &config, trainer };
     let mut node = Node::open(&origin).await?;
-    metrics.show(&node.engine);
+    metrics.observe_engine(&node.engine);
     if let Some(listener) = observer {
         tracing::info!(listen = config.metrics.map(tracing::field::display), "metrics and health");
-        tokio::spawn(observe::serve(listener, metrics.clone()));
+        tokio::spawn(monitoring::serve(listener, metrics.clone()));
     }
     let mut stop = stop::on_signals(Duration::from_secs(config.drain_seconds))?;
     ignore_hangups(
@@ -69,26 +69,28 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
         let ended =
             keep_session((dir, &mut lock), &config, engine, kept, (&metrics, &mut stop)).await;
         let again = match ended {
-            Ok(Left::Stops) => break,
-            Ok(Left::StepsAside) => {
-                metrics.no_session("a command has locked the data directory; the node resumes when it finishes");
+            Ok(LoopExit::Shutdown) => break,
+            Ok(LoopExit::Handover) => {
+                metrics.set_offline(
+                    "a command has locked the data directory; the node resumes when it finishes",
+                );
                 tracing::info!("the node pauses for a command that changes its state");
                 node.close().await;
                 drop(lock);
-                let Some(again) = aside::wait(dir.path(), &mut stop).await? else {
+                let Some(again) = ledger_handover::reacquire(dir.path(), &mut stop).await? else {
                     tracing::info!("node stopped; its state is durable");
                     return Ok(());
                 };
                 lock = again;
                 tracing::info!("the node resumes with the command's changes");
-                Node::back(&origin, &mut outage, (&metrics, &mut stop)).await?
+                Node::reopen(&origin, &mut outage, (&metrics, &mut stop)).await?
             }
-            Err(error) => node.again(&origin, error, &mut outage, (&metrics, &mut stop)).await?,
+            Err(error) => node.recover(&origin, error, &mut outage, (&metrics, &mut stop)).await?,
         };
         match again {
             Some(again) => {
                 node = again;
-                metrics.show(&node.engine);
+                metrics.observe_engine(&node.engine);
             }
             None => {
                 tracing::info!(
@@ -104,11 +106,11 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
 }
 
 /// The reason why the session loop ended.
-enum Left {
+enum LoopExit {
     /// The node is shutting down.
-    Stops,
+    Shutdown,
     /// A command waits for the data directory.
-    StepsAside,
+    Handover,
 }
 
 async fn keep_session(
@@ -117,8 +119,8 @@ async fn keep_session(
     engine: &mut Engine,
     (storage, operator): (&Storage, &mut OperatorState),
     (metrics, stop): (&Metrics, &mut Stopping),
-) -> anyhow::Result<Left> {
-    let _notices = Notices::start(dir, config, storage, &metrics.follow).await?;
+) -> anyhow::Result<LoopExit> {
+    let _notices = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
     let heartbeat = Duration::from_secs(config.heartbeat_seconds);
     let longest = Duration::from_secs(config.max_backoff_seconds);
     let mut backoff = Backoff::new(Duration::from_millis(200), longest);
@@ -128,10 +130,10 @@ async fn keep_session(
         tracing::info!(%proxy, "connecting to the aggregator through a proxy");
     }
     let options = ClientOptions { proxy, ..ClientOptions::default() };
-    let mut gate = Gate::new(Marks::of_node(storage).await?);
+    let mut gate = Gate::new(Marks::load(storage).await?);
     let mut rng = SecretRng::from_os()?;
     if let Some(why) = storage.halt().await?.and_then(|halt| halt.why) {
-        return Ok(stay_away(&why, dir, metrics, stop).await);
+        return Ok(wait_while_halted(&why, dir, metrics, stop).await);
     }
     loop {
         let started = std::time::Instant::now();
@@ -141,17 +143,17 @@ async fn keep_session(
             // An external renewal may be writing the files right now.
             Err(error) if config.tls.is_some() => {
                 tracing::error!(retry_in = ?longest, "the agency's own certificate: {error:#}");
-                metrics.no_session(&format!("the agency's own certificate: {error:#}"));
+                metrics.set_offline(&format!("the agency's own certificate: {error:#}"));
                 tokio::select! {
-                    () = stop_requested(stop) => return Ok(Left::Stops),
-                    () = aside::wanted(dir.path()) => return Ok(Left::StepsAside),
+                    () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
+                    () = ledger_handover::requested(dir.path()) => return Ok(LoopExit::Handover),
                     () = tokio::time::sleep(longest) => continue,
                 }
             }
             Err(error) => return Err(error),
         };
         let connected = tokio::select! {
-            () = stop_requested(stop) => return Ok(Left::Stops),
+            () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
             connected = tributary_transport::connect(&config.aggregator, &credentials, &options) => {
                 connected
             }
@@ -159,7 +161,7 @@ async fn keep_session(
         let ended = match connected {
             Ok(channel) => {
                 let renewal = tokio::select! {
-                    () = stop_requested(stop) => return Ok(Left::Stops),
+                    () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
                     renewal = CertificateRenewal::start(channel.clone(), dir, config, &credentials) => renewal,
                 };
                 match renewal {
@@ -176,80 +178,83 @@ async fn keep_session(
                         };
                         session::run((channel, &options), resources, heartbeat, fresh, stop).await?
                     }
-                    None => Ended::Renewed,
+                    None => SessionEnd::Renewed,
                 }
             }
-            Err(error) if error.is_transient() => Ended::Lost(error.to_string()),
+            Err(error) if error.is_transient() => SessionEnd::Lost(error.to_string()),
             // Retrying cannot fix this. Exit, so that the operator notices.
-            Err(error) if is_own(&error) && config.tls.is_none() => bail!("{error}"),
+            Err(error) if is_local_fault(&error) && config.tls.is_none() => bail!("{error}"),
             // The other side must fix this, and may do so at any time.
-            Err(error) => Ended::Refused(error.to_string()),
+            Err(error) => SessionEnd::Refused(error.to_string()),
         };
         // A long-lived session shows that the connection works.
         if started.elapsed() > longest {
             backoff.reset();
         }
         let wait = match ended {
-            Ended::Stopped => return Ok(Left::Stops),
-            Ended::Wanted => return Ok(Left::StepsAside),
-            Ended::Renewed => {
+            SessionEnd::Stopped => return Ok(LoopExit::Shutdown),
+            SessionEnd::HandoverRequested => return Ok(LoopExit::Handover),
+            SessionEnd::Renewed => {
                 tracing::info!("reconnecting with the fresh certificate");
                 continue;
             }
-            Ended::Moved => {
-                tracing::info!(
-                    "reconnecting: the offered datasets or their cards have changed"
-                );
+            SessionEnd::HelloOutdated => {
+                tracing::info!("reconnecting: the offered datasets or their cards have changed");
                 continue;
             }
-            Ended::Lost(reason) => {
-                metrics.no_session(&reason);
+            SessionEnd::Lost(reason) => {
+                metrics.set_offline(&reason);
                 let wait = backoff.next_delay(&mut rng);
                 tracing::warn!(%reason, retry_in = ?wait, "no session with the aggregator");
                 wait
             }
-            Ended::Refused(reason) => {
-                metrics.no_session(&reason);
+            SessionEnd::Refused(reason) => {
+                metrics.set_offline(&reason);
                 tracing::error!(%reason, retry_in = ?longest, "no session until an operator acts");
                 longest
             }
-            Ended::Halted(why) => {
-                return Ok(stay_away(&why, dir, metrics, stop).await);
+            SessionEnd::Halted(why) => {
+                return Ok(wait_while_halted(&why, dir, metrics, stop).await);
             }
         };
         // An interrupted upload resumes in the next session.
-        let is_free = engine.may_step_aside();
+        let is_free = engine.can_restart();
         tokio::select! {
-            () = stop_requested(stop) => return Ok(Left::Stops),
-            () = aside::wanted(dir.path()), if is_free => {}
-            () = aside::pause_wanted(dir.path()) => {}
+            () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
+            () = ledger_handover::requested(dir.path()), if is_free => {}
+            () = ledger_handover::pause_requested(dir.path()) => {}
             () = tokio::time::sleep(wait) => {}
         }
-        if aside::is_pause_wanted(dir.path()) {
+        if ledger_handover::is_pause_requested(dir.path()) {
             let (engine, operator, directory) = (&mut *engine, &mut *operator, (dir, &mut *lock));
             let gate = &mut gate;
             let all = SessionResources { engine, storage, operator, gate, metrics, directory };
             if !session::pause(all, stop).await? {
-                return Ok(Left::Stops);
+                return Ok(LoopExit::Shutdown);
             }
-        } else if is_free && aside::is_wanted(dir.path()) {
-            return Ok(Left::StepsAside);
+        } else if is_free && ledger_handover::is_requested(dir.path()) {
+            return Ok(LoopExit::Handover);
         }
     }
 }
 
 /// Refuses to connect until a command needs the directory or the node stops.
-async fn stay_away(why: &str, dir: &DataDir, metrics: &Metrics, stop: &mut Stopping) -> Left {
-    metrics.no_session(why);
+async fn wait_while_halted(
+    why: &str,
+    dir: &DataDir,
+    metrics: &Metrics,
+    stop: &mut Stopping,
+) -> LoopExit {
+    metrics.set_offline(why);
     tracing::error!(reason = %why, "no session until this node's operator acts");
     tokio::select! {
-        () = stop_requested(stop) => Left::Stops,
-        () = aside::wanted(dir.path()) => Left::StepsAside,
+        () = stop_requested(stop) => LoopExit::Shutdown,
+        () = ledger_handover::requested(dir.path()) => LoopExit::Handover,
     }
 }
 
 /// Whether the fault lies in this node's own files, so that waiting cannot help.
-fn is_own(error: &TransportError) -> bool {
+fn is_local_fault(error: &TransportError) -> bool {
     matches!(
         error,
         TransportError::Endpoint { .. }
@@ -273,7 +278,7 @@ mod tests {
             TransportError::OwnCertificateForeign { endpoint: endpoint() },
             TransportError::OwnCertificateNotAnAgency { endpoint: endpoint() },
         ] {
-            assert!(is_own(&error) && !error.is_transient(), "{error}");
+            assert!(is_local_fault(&error) && !error.is_transient(), "{error}");
         }
         for error in [
             TransportError::NameMismatch { endpoint: endpoint(), problem: String::new() },
@@ -282,7 +287,7 @@ mod tests {
             TransportError::Revoked { endpoint: endpoint() },
             TransportError::Handshake { endpoint: endpoint(), problem: String::new() },
         ] {
-            assert!(!is_own(&error) && !error.is_transient(), "{error}");
+            assert!(!is_local_fault(&error) && !error.is_transient(), "{error}");
         }
     }
 }

@@ -8,13 +8,13 @@ use tributary_dp::SecretRng;
 use tributary_process::shell::quoted;
 use tributary_training::TrainerKind;
 
-use crate::book::Book;
+use crate::budget_ledger::BudgetLedger;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::duplicates;
 use crate::engine::{Engine, Now, Output};
 use crate::monitoring::metrics::Metrics;
-use crate::policy_file::{PolicyError, SavedPolicy};
+use crate::policy_file::{PolicyError, PolicyWatcher};
 use crate::session::OperatorState;
 use crate::state::audit::{self, Event};
 use crate::state::disk::Outage;
@@ -22,10 +22,10 @@ use crate::state::storage::{Change, Durable as _, Storage};
 use crate::stop::{Stopping, stop_requested};
 
 /// Interval for rechecking an unusable policy.
-const LOOK: Duration = Duration::from_secs(1);
+const POLICY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings from which a node is opened.
-pub(super) struct Origin<'a> {
+pub(super) struct NodeSettings<'a> {
     pub(super) dir: &'a DataDir,
     pub(super) config: &'a Config,
     pub(super) trainer: Option<TrainerKind>,
@@ -43,15 +43,15 @@ impl Node {
     ///
     /// # Errors
     /// What is wrong with key, policy, configuration or state.
-    pub(super) async fn open(origin: &Origin<'_>) -> anyhow::Result<Self> {
-        let Origin { dir, config, trainer } = *origin;
+    pub(super) async fn open(settings: &NodeSettings<'_>) -> anyhow::Result<Self> {
+        let NodeSettings { dir, config, trainer } = *settings;
         let storage = dir.storage().await?;
         storage.check_audit().await?;
         storage.close_ended_requests().await?;
-        let policy = SavedPolicy::new(dir.path().join(&config.policy));
+        let policy = PolicyWatcher::new(dir.path().join(&config.policy));
         let mut operator = OperatorState::open(&storage, policy).await?;
         let mut engine = engine(dir, config, trainer, (&storage, &operator.clock().now())).await?;
-        note_start(dir, config, &storage, (&mut operator, &mut engine)).await?;
+        audit_startup(dir, config, &storage, (&mut operator, &mut engine)).await?;
         // Start the hook last, so that a failed start sends no notification.
         let operator = operator.with_hook(&config.on_request, &storage);
         Ok(Self { engine, storage, operator })
@@ -71,9 +71,9 @@ impl Node {
     ///
     /// # Errors
     /// Returns `error` if neither the disk nor the policy caused it.
-    pub(super) async fn again(
+    pub(super) async fn recover(
         self,
-        origin: &Origin<'_>,
+        settings: &NodeSettings<'_>,
         error: anyhow::Error,
         outage: &mut Outage,
         watched: (&Metrics, &mut Stopping),
@@ -81,45 +81,45 @@ impl Node {
         // Keep the database open so that commands can still read it, and free the datasets' memory for the reload.
         let Self { engine, storage, operator } = self;
         drop((engine, operator));
-        Self::after(origin, (Some(storage), error), outage, watched).await
+        Self::wait_and_reopen(settings, (Some(storage), error), outage, watched).await
     }
 
-    /// Reopens the node after a command has released the directory. It waits for the disk and policy as [`Self::again`]
-    /// does, since no shutdown was requested.
+    /// Reopens the node after a command has released the directory. It waits for the disk and policy as
+    /// [`Self::recover`] does, since no shutdown was requested.
     ///
     /// # Errors
     /// Returns any other failure to open the node.
-    pub(super) async fn back(
-        origin: &Origin<'_>,
+    pub(super) async fn reopen(
+        settings: &NodeSettings<'_>,
         outage: &mut Outage,
         watched: (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
-        match Self::open(origin).await {
+        match Self::open(settings).await {
             Ok(node) => Ok(Some(node)),
-            Err(error) => Self::after(origin, (None, error), outage, watched).await,
+            Err(error) => Self::wait_and_reopen(settings, (None, error), outage, watched).await,
         }
     }
 
-    async fn after(
-        origin: &Origin<'_>,
+    async fn wait_and_reopen(
+        settings: &NodeSettings<'_>,
         (mut open, mut error): (Option<Storage>, anyhow::Error),
         outage: &mut Outage,
         (metrics, stop): (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
         loop {
-            let is_over = if let Some(problem) = outage.is_why(&error) {
+            let is_over = if let Some(problem) = outage.diagnose(&error) {
                 let problem =
                     format!("{problem}. The node resumes automatically as soon as it can write");
-                metrics.no_session(&problem);
+                metrics.set_offline(&problem);
                 tracing::error!("{problem} ({error:#})");
                 outage.wait(stop).await
             } else if error.is::<PolicyError>() {
                 let problem = format!(
                     "{error}. The node resumes automatically as soon as the policy can be read"
                 );
-                metrics.no_session(&problem);
+                metrics.set_offline(&problem);
                 tracing::error!("{problem}");
-                policy_is_back(origin, stop).await
+                wait_for_policy(settings, stop).await
             } else {
                 close(&mut open).await;
                 return Err(error);
@@ -128,7 +128,7 @@ impl Node {
             if !is_over {
                 return Ok(None);
             }
-            match Self::open(origin).await {
+            match Self::open(settings).await {
                 Ok(node) => {
                     tracing::info!("the problem is solved; the node resumes");
                     return Ok(Some(node));
@@ -140,11 +140,11 @@ impl Node {
 }
 
 /// Returns when there is a policy that can be used; `false` if this node is to stop before that.
-async fn policy_is_back(origin: &Origin<'_>, stop: &mut Stopping) -> bool {
-    while origin.dir.policy(origin.config).is_err() {
+async fn wait_for_policy(settings: &NodeSettings<'_>, stop: &mut Stopping) -> bool {
+    while settings.dir.policy(settings.config).is_err() {
         tokio::select! {
             () = stop_requested(stop) => return false,
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLICY_POLL_INTERVAL) => {}
         }
     }
     true
@@ -171,26 +171,26 @@ async fn engine(
     let trainer = trainer.unwrap_or(config.trainer);
     let setup = dir.setup(config, trainer, &datasets, &salt)?;
     let trainers = dir.trainers(config, trainer, &setup.policy);
-    match trainers.used_at_start(&setup.policy) {
+    match trainers.probe_devices_at_start(&setup.policy) {
         Ok(used) => tracing::info!("trains on {used}"),
-        Err(problem) if trainers.are_needed() => bail!(problem),
+        Err(problem) if trainers.required_at_start() => bail!(problem),
         Err(problem) => tracing::warn!("larger models cannot be trained here: {problem}"),
     }
-    setup.policy.remarks().into_iter().for_each(|remark| tracing::warn!("{remark}"));
-    let book = Book::replay(&storage.book().await?)?;
-    let mut engine = Engine::new(setup, book);
+    setup.policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let mut engine = Engine::new(setup, ledger);
     let mut process = [0; 16];
     SecretRng::from_os()?.fill_bytes(&mut process);
     let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     process.iter_mut().zip(since.to_be_bytes()).for_each(|(byte, of_time)| *byte = of_time);
-    engine.set_process(process);
+    engine.set_process_id(process);
     for stored in storage.open_jobs().await? {
         if stored.dataset().is_some_and(|dataset| withdrawn.contains_key(&dataset)) {
-            carry_out(engine.end_withdrawn(now, &stored), storage, now).await?;
+            persist_outputs(engine.end_withdrawn(now, &stored), storage, now).await?;
             continue;
         }
-        if stored.is_question() {
-            carry_out(engine.end_interrupted(now, &stored), storage, now).await?;
+        if stored.is_query() {
+            persist_outputs(engine.end_interrupted(now, &stored), storage, now).await?;
             continue;
         }
         let hash = hex::encode(stored.hash());
@@ -212,11 +212,11 @@ async fn engine(
 }
 
 /// Persists the end of a job that was running when the process stopped, which frees its reservation.
-async fn carry_out(outputs: Vec<Output>, storage: &Storage, now: &Now) -> anyhow::Result<()> {
+async fn persist_outputs(outputs: Vec<Output>, storage: &Storage, now: &Now) -> anyhow::Result<()> {
     for output in outputs {
         match output {
             Output::Persist(record) => storage.persist(&record).await?,
-            Output::Audit(event) => storage.note(&now.0, &event).await?,
+            Output::Audit(event) => storage.append_audit(&now.0, &event).await?,
             Output::Note(text) => tracing::info!("{text}"),
             Output::Send(_) | Output::Upload { .. } => {}
         }
@@ -226,13 +226,13 @@ async fn carry_out(outputs: Vec<Output>, storage: &Storage, now: &Now) -> anyhow
 
 /// Writes the audit events of a start: the policy and any changed datasets. The versions come from the engine, which
 /// caches them, so the first job need not read a large file twice.
-async fn note_start(
+async fn audit_startup(
     dir: &DataDir,
     config: &Config,
     storage: &Storage,
     (operator, engine): (&mut OperatorState, &mut Engine),
 ) -> anyhow::Result<()> {
-    if let Some(complaint) = operator.clock().complaint() {
+    if let Some(complaint) = operator.clock().warning() {
         tracing::error!("{complaint}");
     }
     let at = operator.clock().now().0;
@@ -240,7 +240,7 @@ async fn note_start(
     let version = env!("CARGO_PKG_VERSION").to_owned();
     storage.record(&at, &Event::PolicyLoaded { version, policy }, Change::None).await?;
     let known =
-        audit::dataset_versions(&storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await?)?;
+        audit::dataset_versions(&storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await?)?;
     for row in storage.datasets().await? {
         let is = match engine.dataset_version(&row.name) {
             None => continue,
@@ -264,7 +264,7 @@ mod tests {
     use tributary_training::compute::Device;
 
     use super::*;
-    use crate::engine::Record;
+    use crate::engine::StateChange;
     use crate::fixtures::{Federation, JOB, withdrawn};
     use crate::monitoring::status_file::DaemonStatus;
     use crate::policy::EXAMPLE;
@@ -273,39 +273,40 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_begins_anew_after_its_disk_alone() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), EXAMPLE).unwrap();
         let config = dir.config().unwrap();
-        let origin = Origin { dir: &dir, config: &config, trainer: None };
+        let settings = NodeSettings { dir: &dir, config: &config, trainer: None };
         let (metrics, mut outage) = (Metrics::new(dir.path()), Outage::new(dir.path()));
         let (_tell, mut stop) = tokio::sync::watch::channel(Stop::No);
-        let node = Node::open(&origin).await.unwrap();
+        let node = Node::open(&settings).await.unwrap();
         let damaged = || anyhow::Error::from(StorageError::Corrupt("book".into()));
-        let ended = node.again(&origin, damaged(), &mut outage, (&metrics, &mut stop)).await;
+        let ended = node.recover(&settings, damaged(), &mut outage, (&metrics, &mut stop)).await;
         assert!(ended.err().unwrap().to_string().contains("restore it from a backup"));
         // The database was closed cleanly and can be reopened. Testing a full disk needs a separate file system, which
         // the end-to-end tests have.
-        let node = Node::open(&origin).await.unwrap();
+        let node = Node::open(&settings).await.unwrap();
         node.storage.close().await;
     }
 
     #[tokio::test]
     async fn a_device_is_insisted_on_where_there_is_a_program_that_could_use_it() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let policy = EXAMPLE.replace("\"trees\"]", "\"trees\", \"cnn\"]");
         std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
         let mut config = dir.config().unwrap();
         (config.device, config.trainer_program) = (Device::Cuda, Some("trainer".into()));
-        let origin = Origin { dir: &dir, config: &config, trainer: Some(TrainerKind::Auto) };
-        Node::open(&origin).await.unwrap().storage.close().await;
+        let settings =
+            NodeSettings { dir: &dir, config: &config, trainer: Some(TrainerKind::Auto) };
+        Node::open(&settings).await.unwrap().storage.close().await;
         // It cannot be started.
         std::fs::write(dir.path().join("trainer"), "").unwrap();
-        assert!(Node::open(&origin).await.is_err());
+        assert!(Node::open(&settings).await.is_err());
     }
 
     #[tokio::test]
     async fn a_job_is_over_whose_dataset_was_withdrawn_while_the_node_was_down() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), EXAMPLE).unwrap();
         let (storage, job) = (dir.storage().await.unwrap(), Federation::new(JOB).job);
         // Its file is gone, too.
@@ -313,7 +314,7 @@ mod tests {
         let row = DatasetRow { name, path, declared_records: 10, content: None, source };
         storage.add_dataset(&row, None).await.unwrap();
         let (hash, manifest) = (job.hash().to_string(), job.text().to_owned());
-        let accepted = Record::Accepted { entry: None, job: hash, manifest };
+        let accepted = StateChange::Accepted { entry: None, job: hash, manifest };
         storage.persist(&accepted).await.unwrap();
         let (dataset, by) = ("d".to_owned(), "root".to_owned());
         let event = Event::DatasetWithdrawn { dataset, reason: "r".into(), by };
@@ -321,7 +322,8 @@ mod tests {
         storage.record("2026-01-01T00:00:00Z", &event, Change::Withdraw(&change)).await.unwrap();
         storage.close().await;
         let config = dir.config().unwrap();
-        let node = Node::open(&Origin { dir: &dir, config: &config, trainer: None }).await.unwrap();
+        let node =
+            Node::open(&NodeSettings { dir: &dir, config: &config, trainer: None }).await.unwrap();
         assert!(node.storage.open_jobs().await.unwrap().is_empty());
         assert_eq!(node.engine.datasets().count(), 0);
         node.storage.close().await;
@@ -329,22 +331,22 @@ mod tests {
 
     #[tokio::test]
     async fn a_policy_that_is_broken_when_a_command_is_done_is_waited_for() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let save = |text: &str| std::fs::write(dir.path().join("policy.toml"), text).unwrap();
         save("datasets = ");
         let config = dir.config().unwrap();
-        let origin = Origin { dir: &dir, config: &config, trainer: None };
+        let settings = NodeSettings { dir: &dir, config: &config, trainer: None };
         let (metrics, mut outage) = (Metrics::new(dir.path()), Outage::new(dir.path()));
         let (_tell, mut stop) = tokio::sync::watch::channel(Stop::No);
         let mended = async {
             while DaemonStatus::read(dir.path()).is_none_or(|status| status.problem.is_none()) {
-                tokio::time::sleep(LOOK / 50).await;
+                tokio::time::sleep(POLICY_POLL_INTERVAL / 50).await;
             }
             save(EXAMPLE);
             std::future::pending().await
         };
         let back = tokio::select! {
-            back = Node::back(&origin, &mut outage, (&metrics, &mut stop)) => back,
+            back = Node::reopen(&settings, &mut outage, (&metrics, &mut stop)) => back,
             never = mended => never,
         };
         back.unwrap().unwrap().close().await;
@@ -352,27 +354,27 @@ mod tests {
 
     #[tokio::test]
     async fn a_policy_that_is_broken_after_an_outage_is_waited_for() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let save = |text: &str| std::fs::write(dir.path().join("policy.toml"), text).unwrap();
         save(EXAMPLE);
         let config = dir.config().unwrap();
-        let origin = Origin { dir: &dir, config: &config, trainer: None };
+        let settings = NodeSettings { dir: &dir, config: &config, trainer: None };
         let (metrics, mut outage) = (Metrics::new(dir.path()), Outage::new(dir.path()));
         let (tell, mut stop) = tokio::sync::watch::channel(Stop::No);
-        let node = Node::open(&origin).await.unwrap();
+        let node = Node::open(&settings).await.unwrap();
         save("datasets = ");
-        let error = Node::open(&origin).await.err().unwrap();
+        let error = Node::open(&settings).await.err().unwrap();
         let mended = async {
-            tokio::time::sleep(LOOK / 5).await;
+            tokio::time::sleep(POLICY_POLL_INTERVAL / 5).await;
             save(EXAMPLE);
         };
-        let again = node.again(&origin, error, &mut outage, (&metrics, &mut stop));
+        let again = node.recover(&settings, error, &mut outage, (&metrics, &mut stop));
         let (again, ()) = tokio::join!(again, mended);
         let node = again.unwrap().unwrap();
         save("datasets = ");
-        let error = Node::open(&origin).await.err().unwrap();
+        let error = Node::open(&settings).await.err().unwrap();
         tell.send_replace(Stop::Drain);
-        let again = node.again(&origin, error, &mut outage, (&metrics, &mut stop)).await;
+        let again = node.recover(&settings, error, &mut outage, (&metrics, &mut stop)).await;
         assert!(again.unwrap().is_none());
     }
 }

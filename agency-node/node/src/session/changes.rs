@@ -2,7 +2,7 @@
 //! are kept.
 
 use super::SessionResources;
-use crate::state::aside;
+use crate::state::ledger_handover;
 use crate::stop::Stopping;
 
 /// Hands the ledger to the command, and then applies its changes to the engine. Returns `false` if the node must stop
@@ -15,16 +15,19 @@ pub async fn pause(resources: SessionResources<'_>, stop: &mut Stopping) -> anyh
         resources;
     // Flush first, because the command appends after the last durable entry.
     gate.write_all(storage).await?;
-    if !aside::pause(dir.path(), lock, stop).await {
+    if !ledger_handover::pause(dir.path(), lock, stop).await {
         return Ok(false);
     }
     let all = storage.datasets().await?;
     let mut changed = all.clone();
     changed.retain(|row| !operator.datasets.contains(row));
-    engine.take_changes(&storage.book().await?, dir.sources(&changed, &storage.salt().await?))?;
+    engine.apply_external_changes(
+        &storage.ledger_entries().await?,
+        dir.sources(&changed, &storage.salt().await?),
+    )?;
     for row in &changed {
         tracing::info!(dataset = %row.name, "the dataset is new or changed, and is used from now on");
-        operator.retired_datasets.replaced(&row.name);
+        operator.retired_datasets.mark_replaced(&row.name);
     }
     operator.datasets = all;
     Ok(true)

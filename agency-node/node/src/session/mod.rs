@@ -16,39 +16,39 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tributary_transport::{ClientOptions, ServerFrames};
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, Refused, SessionRefusalCode, ToNode};
 use tributary_wire::v1::NodeFrame;
 
 pub use self::changes::pause;
 pub use self::operator::OperatorState;
-pub(crate) use self::outputs::carry_out;
+pub(crate) use self::outputs::process_outputs;
 use self::outputs::send;
 use self::progress::Progress;
 use crate::approval::hook;
 use crate::data_dir::DataDir;
 use crate::engine::{Engine, Output};
 use crate::monitoring::metrics::Metrics;
-use crate::state::aside;
 use crate::state::gate::Gate;
 use crate::state::halt::{self, Halt, Marks};
+use crate::state::ledger_handover;
 use crate::state::lock::DirLock;
 use crate::state::storage::{Storage, StorageError};
-use crate::stop::{Stop, Stopping, at_once, stop_requested};
+use crate::stop::{Stop, Stopping, immediate_stop_requested, stop_requested};
 
 /// Interval for checking decisions and permitted hours, and for flushing deferred writes.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this long without a job message, none is assumed to be in flight.
-const CALM: Duration = Duration::from_secs(2);
+const IDLE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Time allowed for the last frames when a session closes.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a session ended.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum SessionEnd {
     /// The connection is gone; try again.
     Lost(String),
     /// The aggregator or an intermediate machine refuses the session until its operator acts. An immediate retry is
@@ -59,11 +59,11 @@ pub enum Ended {
     /// This node was told to stop.
     Stopped,
     /// A command waits for the data directory.
-    Wanted,
+    HandoverRequested,
     /// There is a fresh certificate to connect with.
     Renewed,
     /// The hello frame is outdated, because the datasets, their cards or the number of slots changed.
-    Moved,
+    HelloOutdated,
 }
 
 /// The state that outlives a session.
@@ -92,24 +92,24 @@ pub async fn run(
     heartbeat: Duration,
     fresh: watch::Receiver<bool>,
     stop: &mut Stopping,
-) -> anyhow::Result<Ended> {
+) -> anyhow::Result<SessionEnd> {
     let SessionResources { engine, storage, operator, gate, metrics, directory } = resources;
     operator.refresh(engine, storage).await?;
     let (to_server, outgoing) = mpsc::channel::<NodeFrame>(64);
-    engine.set_earlier(storage.waiting_jobs().await?);
+    engine.set_earlier_requests(storage.waiting_jobs().await?);
     let mut hello = engine.hello(env!("CARGO_PKG_VERSION"));
     if let FromNode::Hello(hello) = &mut hello {
-        hello.book = gate.told.begin(engine.book());
+        hello.ledger = gate.reported_head.start_session(engine.ledger());
     }
-    operator.retired_datasets.announced();
+    operator.retired_datasets.mark_announced();
     to_server.send(hello.into()).await.context("sending the hello")?;
     let opened = tokio::select! {
-        () = stop_requested(stop) => return Ok(Ended::Stopped),
+        () = stop_requested(stop) => return Ok(SessionEnd::Stopped),
         opened = ServerFrames::open(channel, ReceiverStream::new(outgoing), options) => opened,
     };
     let mut incoming = match opened {
         Ok(incoming) => incoming,
-        Err(status) => return Ok(ended(&status)),
+        Err(status) => return Ok(classify_status(&status)),
     };
     let _open = metrics.session();
     let resources = SessionResources {
@@ -130,28 +130,31 @@ pub async fn run(
         report_abandoned_attempt(engine, to_server, &mut incoming).await;
     }
     match ended {
-        Ok(Ended::Lost(_)) => {
-            let said = last_word(&mut incoming, engine.book().head().length, storage).await?;
-            said.map_or(ended, Ok)
+        Ok(SessionEnd::Lost(_)) => {
+            let reason =
+                read_close_reason(&mut incoming, engine.ledger().head().length, storage).await?;
+            reason.map_or(ended, Ok)
         }
         _ => ended,
     }
 }
 
 /// Reads the aggregator's reason for closing a session, if a send failed before that frame was read.
-async fn last_word(
+async fn read_close_reason(
     incoming: &mut ServerFrames,
     own_entries: u64,
     storage: &Storage,
-) -> anyhow::Result<Option<Ended>> {
-    let end = tokio::time::Instant::now() + FAREWELL;
+) -> anyhow::Result<Option<SessionEnd>> {
+    let end = tokio::time::Instant::now() + CLOSE_TIMEOUT;
     while let Ok(Ok(Some(frame))) = tokio::time::timeout_at(end, incoming.message()).await {
         match ToNode::try_from(frame) {
-            Ok(ToNode::Refused(refused)) => return refused_by(&refused, storage).await.map(Some),
-            Ok(ToNode::KnownBook(known)) => {
-                let marks = Marks::of_node(storage).await?;
+            Ok(ToNode::Refused(refused)) => {
+                return classify_refusal(&refused, storage).await.map(Some);
+            }
+            Ok(ToNode::KnownLedger(known)) => {
+                let marks = Marks::load(storage).await?;
                 if let Some(why) = halt::check(storage, &marks, known, own_entries).await? {
-                    return Ok(Some(Ended::Halted(why)));
+                    return Ok(Some(SessionEnd::Halted(why)));
                 }
             }
             _ => {}
@@ -166,7 +169,7 @@ async fn report_abandoned_attempt(
     to_server: mpsc::Sender<NodeFrame>,
     incoming: &mut ServerFrames,
 ) {
-    for output in engine.cannot_write() {
+    for output in engine.handle_write_failure() {
         match output {
             Output::Send(frame) => _ = to_server.try_send(frame.into()),
             Output::Note(text) => tracing::warn!("{text}"),
@@ -176,7 +179,7 @@ async fn report_abandoned_attempt(
     // Queued frames are still sent, after which the aggregator closes the session.
     drop(to_server);
     let end = async { while let Ok(Some(_)) = incoming.message().await {} };
-    let _ = tokio::time::timeout(FAREWELL, end).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
 }
 
 /// Exchanges frames and applies local decisions until the session ends.
@@ -186,63 +189,63 @@ async fn exchange_frames(
     heartbeat: Duration,
     mut fresh: watch::Receiver<bool>,
     stop: &mut Stopping,
-) -> anyhow::Result<Ended> {
+) -> anyhow::Result<SessionEnd> {
     let mut beat = tokio::time::interval(heartbeat);
-    let mut look = tokio::time::interval(LOOK);
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut poll = tokio::time::interval(POLL_INTERVAL);
+    poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut is_wanted, mut last_step) = (false, Instant::now());
     loop {
-        if is_wanted && engine.may_step_aside() {
-            return Ok(Ended::Wanted);
+        if is_wanted && engine.can_restart() {
+            return Ok(SessionEnd::HandoverRequested);
         }
-        let may_reconnect = engine.may_reconnect(last_step.elapsed() >= CALM);
+        let may_reconnect = engine.may_reconnect(last_step.elapsed() >= IDLE_THRESHOLD);
         if *fresh.borrow() && may_reconnect {
-            return Ok(Ended::Renewed);
+            return Ok(SessionEnd::Renewed);
         }
         if operator.retired_datasets.has_changed() && may_reconnect {
-            return Ok(Ended::Moved);
+            return Ok(SessionEnd::HelloOutdated);
         }
         // When draining, finish the running attempt and start no other.
         if *stop.borrow() >= Stop::Drain && !engine.in_attempt() {
-            return Ok(Ended::Stopped);
+            return Ok(SessionEnd::Stopped);
         }
         let mut urgent = stop.clone();
         let draining = *stop.borrow() >= Stop::Drain;
         let frame = tokio::select! {
-            () = at_once(&mut urgent) => return Ok(Ended::Stopped),
+            () = immediate_stop_requested(&mut urgent) => return Ok(SessionEnd::Stopped),
             () = stop_requested(stop), if !draining => continue,
             Ok(()) = fresh.changed() => continue,
             _ = beat.tick() => {
-                let alive = gate.book_news(engine, storage).await?.unwrap_or(FromNode::Heartbeat);
+                let alive = gate.ledger_update(engine, storage).await?.unwrap_or(FromNode::Heartbeat);
                 match send(to_server, alive, stop).await {
                     None => continue,
                     Some(ended) => return Ok(ended),
                 }
             }
-            _ = look.tick() => {
+            _ = poll.tick() => {
                 gate.write_all(storage).await?;
-                if aside::is_pause_wanted(dir.path()) {
+                if ledger_handover::is_pause_requested(dir.path()) {
                     let (engine, operator, gate) = (&mut *engine, &mut *operator, &mut *gate);
                     let directory = (dir, &mut *lock);
                     let all = SessionResources { engine, storage, operator, gate, metrics, directory };
                     if !pause(all, stop).await? {
-                        return Ok(Ended::Stopped);
+                        return Ok(SessionEnd::Stopped);
                     }
                     // Job messages may have arrived during the pause.
                     last_step = Instant::now();
                 }
-                is_wanted = aside::is_wanted(dir.path()) && !aside::is_pause_wanted(dir.path());
+                is_wanted = ledger_handover::is_requested(dir.path()) && !ledger_handover::is_pause_requested(dir.path());
                 let now = operator.refresh(engine, storage).await?;
                 let mut outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
                 outputs.extend(engine.limits_news(&now).map(Output::Send));
-                metrics.noted(&outputs);
-                let asked = hook::asked_approvals(&outputs);
+                metrics.record_outputs(&outputs);
+                let asked = hook::approval_needs(&outputs);
                 let carry = (&mut *gate, to_server, &mut *stop);
-                let carried = carry_out(engine, (outputs, &now), storage, carry).await?;
-                operator.call(storage, asked).await?;
-                metrics.show(engine);
+                let carried = process_outputs(engine, (outputs, &now), storage, carry).await?;
+                operator.update_pending(storage, asked).await?;
+                metrics.observe_engine(engine);
                 metrics.unanswered(operator.waiting);
-                metrics.policy(operator.no_policy());
+                metrics.set_policy_problem(operator.policy_problem());
                 match carried {
                     None => continue,
                     Some(ended) => return Ok(ended),
@@ -252,26 +255,26 @@ async fn exchange_frames(
         };
         let frame = match frame {
             Ok(Some(frame)) => frame,
-            Ok(None) => return Ok(Ended::Lost("the aggregator closed the session".into())),
-            Err(status) => return Ok(ended(&status)),
+            Ok(None) => return Ok(SessionEnd::Lost("the aggregator closed the session".into())),
+            Err(status) => return Ok(classify_status(&status)),
         };
         let frame = match ToNode::try_from(frame) {
             Ok(frame) => frame,
             Err(error) => {
                 let text = format!("a frame of the aggregator cannot be read: {error}");
-                return Ok(Ended::Refused(text));
+                return Ok(SessionEnd::Refused(text));
             }
         };
         let refusal = match &frame {
             ToNode::Refused(refused) => Some(refused.clone()),
-            ToNode::KnownBook(known) => {
+            ToNode::KnownLedger(known) => {
                 gate.write_all(storage).await?;
-                let (marks, own) = (Marks::of_node(storage).await?, engine.book().head().length);
+                let (marks, own) = (Marks::load(storage).await?, engine.ledger().head().length);
                 if let Some(why) = halt::check(storage, &marks, *known, own).await? {
-                    return Ok(Ended::Halted(why));
+                    return Ok(SessionEnd::Halted(why));
                 }
-                gate.told.checked();
-                if let Some(book) = gate.book_news(engine, storage).await?
+                gate.reported_head.mark_checked();
+                if let Some(book) = gate.ledger_update(engine, storage).await?
                     && let Some(ended) = send(to_server, book, stop).await
                 {
                     return Ok(ended);
@@ -285,7 +288,7 @@ async fn exchange_frames(
         if let ToNode::Welcome(welcome) = &frame {
             let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             metrics.clock_skew(own, welcome.unix_seconds);
-            if let Some(text) = skew(own, welcome.unix_seconds) {
+            if let Some(text) = skew_warning(own, welcome.unix_seconds) {
                 tracing::warn!("{text}");
             }
         }
@@ -299,13 +302,13 @@ async fn exchange_frames(
         let progress = Progress::start(&frame, to_server);
         let outputs = tokio::task::block_in_place(|| engine.handle(&now, frame));
         drop(progress);
-        metrics.handled(begun.elapsed(), &outputs);
-        let asked = hook::asked_approvals(&outputs);
+        metrics.record_frame(begun.elapsed(), &outputs);
+        let asked = hook::approval_needs(&outputs);
         let carry = (&mut *gate, to_server, &mut *stop);
-        let carried = carry_out(engine, (outputs, &now), storage, carry).await?;
-        operator.call(storage, asked).await?;
-        metrics.show(engine);
-        metrics.policy(operator.no_policy());
+        let carried = process_outputs(engine, (outputs, &now), storage, carry).await?;
+        operator.update_pending(storage, asked).await?;
+        metrics.observe_engine(engine);
+        metrics.set_policy_problem(operator.policy_problem());
         if let Some(ended) = carried {
             return Ok(ended);
         }
@@ -313,49 +316,49 @@ async fn exchange_frames(
             last_step = Instant::now();
         }
         if let Some(refused) = refusal {
-            return refused_by(&refused, storage).await;
+            return classify_refusal(&refused, storage).await;
         }
     }
 }
 
 /// Classifies a refusal of the session by who has to act.
-async fn refused_by(refused: &Refused, storage: &Storage) -> anyhow::Result<Ended> {
+async fn classify_refusal(refused: &Refused, storage: &Storage) -> anyhow::Result<SessionEnd> {
     let text = format!("{}: {}", refused.code, refused.text);
     Ok(match refused.code {
         // These conditions are temporary.
-        SessionRefusalCode::Busy | SessionRefusalCode::ShuttingDown => Ended::Lost(text),
+        SessionRefusalCode::Busy | SessionRefusalCode::ShuttingDown => SessionEnd::Lost(text),
         SessionRefusalCode::Replaced => {
             let halt = Halt::replaced(&text);
             storage.set_halt(Some(&halt)).await?;
-            Ended::Halted(halt.why.unwrap_or(text))
+            SessionEnd::Halted(halt.why.unwrap_or(text))
         }
         // A version mismatch, or an unenrolled or revoked agency, persists until the central team acts.
-        _ => Ended::Refused(text),
+        _ => SessionEnd::Refused(text),
     })
 }
 
-fn ended(status: &tonic::Status) -> Ended {
+fn classify_status(status: &tonic::Status) -> SessionEnd {
     use tonic::Code;
     // This is untrusted text that ends up in logs and terminals.
     let text = Text::clipped(status.message()).to_string();
     match status.code() {
         Code::Unauthenticated | Code::PermissionDenied | Code::FailedPrecondition => {
-            Ended::Refused(text)
+            SessionEnd::Refused(text)
         }
-        _ => Ended::Lost(text),
+        _ => SessionEnd::Lost(text),
     }
 }
 
 /// Maximum clock skew without a warning, in seconds.
-const SKEW: u64 = 60;
+const MAX_SKEW_SECONDS: u64 = 60;
 
 /// Returns a warning if the clocks differ. Certificates depend on clocks, but rounds do not.
-pub(crate) fn skew(own: u64, theirs: u64) -> Option<String> {
-    let (apart, how) = match own.checked_sub(theirs) {
+pub(crate) fn skew_warning(own: u64, remote: u64) -> Option<String> {
+    let (apart, how) = match own.checked_sub(remote) {
         Some(ahead) => (ahead, "ahead of"),
-        None => (theirs - own, "behind"),
+        None => (remote - own, "behind"),
     };
-    (apart > SKEW).then(|| {
+    (apart > MAX_SKEW_SECONDS).then(|| {
         format!(
             "this machine's clock is {apart} s {how} the aggregator's: rounds continue, but certificates are \
              validated against this clock. Check the time service (NTP) of both"
@@ -365,21 +368,21 @@ pub(crate) fn skew(own: u64, theirs: u64) -> Option<String> {
 
 /// Returns the current UTC time in RFC 3339 format.
 pub fn timestamp() -> String {
-    utc(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs())
+    format_utc(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::Record;
+    use crate::engine::StateChange;
     use crate::fixtures::{Federation, JOB};
 
     #[test]
     fn clocks_that_differ_are_named() {
-        assert_eq!(skew(1000, 1000), None);
-        assert_eq!(skew(1000, 1060), None);
-        assert!(skew(1000, 1061).unwrap().contains("61 s behind"));
-        assert!(skew(9000, 1000).unwrap().contains("8000 s ahead of"));
+        assert_eq!(skew_warning(1000, 1000), None);
+        assert_eq!(skew_warning(1000, 1060), None);
+        assert!(skew_warning(1000, 1061).unwrap().contains("61 s behind"));
+        assert!(skew_warning(9000, 1000).unwrap().contains("8000 s ahead of"));
     }
 
     #[tokio::test]
@@ -389,7 +392,8 @@ mod tests {
         // The channel holds one frame and is never read.
         let (to_server, _unread) = mpsc::channel(1);
         let (tell, mut stop) = watch::channel(Stop::Drain);
-        let accepted = Record::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
+        let accepted =
+            StateChange::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
         let outputs = vec![
             Output::Send(FromNode::Heartbeat),
             Output::Send(FromNode::Heartbeat),
@@ -404,12 +408,12 @@ mod tests {
         let mut federation = Federation::new(JOB);
         let (engine, mut gate) = (&mut federation.engines[0], Gate::default());
         let (now, carry) = (crate::fixtures::now(), (&mut gate, &to_server, &mut stop));
-        let carried = carry_out(engine, (outputs, &now), &storage, carry);
+        let carried = process_outputs(engine, (outputs, &now), &storage, carry);
         let ended = tokio::time::timeout(Duration::from_secs(5), carried).await.unwrap().unwrap();
-        assert_eq!(ended, Some(Ended::Stopped));
+        assert_eq!(ended, Some(SessionEnd::Stopped));
         assert_eq!(storage.open_jobs().await.unwrap().len(), 1);
         // A stop request persists after it has been observed.
         let _tell = teller.await.unwrap();
-        at_once(&mut stop).await;
+        immediate_stop_requested(&mut stop).await;
     }
 }

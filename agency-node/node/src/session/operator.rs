@@ -8,26 +8,26 @@ use crate::approval::hook::Hook;
 use crate::datasets::duplicates::content_hash;
 use crate::datasets::retired_datasets::RetiredDatasets;
 use crate::engine::{Engine, Now};
-use crate::policy_file::SavedPolicy;
+use crate::policy_file::PolicyWatcher;
 use crate::state::audit::Event;
 use crate::state::clock::Clock;
 use crate::state::storage::{DatasetRow, Durable, Storage, StorageError};
 
 /// Maximum interval between reloads of the decisions, even if the database reports no change.
-const READ_AGAIN: Duration = Duration::from_secs(10);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Delay before rereading an unusable policy, because many editors remove the old file while saving.
-const SAVING: Duration = Duration::from_millis(500);
+const POLICY_SAVE_DELAY: Duration = Duration::from_millis(500);
 
 /// The decisions and settings that the engine was last given, and the clock.
 #[derive(Debug)]
 pub struct OperatorState {
     clock: Clock,
     /// The database's state when decisions were read last, and when that was.
-    seen: Option<(i64, Instant)>,
-    policy: SavedPolicy,
+    last_load: Option<(i64, Instant)>,
+    policy: PolicyWatcher,
     /// Why there is no policy.
-    no_policy: Option<String>,
+    policy_problem: Option<String>,
     /// The datasets as the engine has them.
     pub(super) datasets: Vec<DatasetRow>,
     pub(super) retired_datasets: RetiredDatasets,
@@ -42,16 +42,16 @@ impl OperatorState {
     ///
     /// # Errors
     /// From the database.
-    pub async fn open(storage: &Storage, policy: SavedPolicy) -> Result<Self, StorageError> {
+    pub async fn open(storage: &Storage, policy: PolicyWatcher) -> Result<Self, StorageError> {
         let clock = Clock::new(storage.highest_time().await?.as_deref());
         let (retired_datasets, hook) = (RetiredDatasets::default(), Hook::default());
         let datasets = storage.datasets().await?;
         Ok(Self {
             datasets,
             clock,
-            seen: None,
+            last_load: None,
             policy,
-            no_policy: None,
+            policy_problem: None,
             retired_datasets,
             waiting: 0,
             requesters: Requesters::default(),
@@ -71,8 +71,8 @@ impl OperatorState {
     }
 
     /// Why no job runs here: the policy's file is gone or cannot be used.
-    pub fn no_policy(&self) -> Option<&str> {
-        self.no_policy.as_deref()
+    pub fn policy_problem(&self) -> Option<&str> {
+        self.policy_problem.as_deref()
     }
 
     /// Reloads the decisions if the database has changed and the policy if it was saved, and records the time.
@@ -85,25 +85,26 @@ impl OperatorState {
         storage: &Storage,
     ) -> Result<Now, StorageError> {
         let version = storage.data_version().await?;
-        let known =
-            self.seen.is_some_and(|(seen, at)| seen == version && at.elapsed() < READ_AGAIN);
+        let known = self
+            .last_load
+            .is_some_and(|(seen, at)| seen == version && at.elapsed() < RELOAD_INTERVAL);
         if !known {
             engine.set_consent(storage.consent().await?);
             let (withdrawn, retired) = (storage.withdrawn().await?, storage.retired().await?);
             let names = retired.into_keys().chain(withdrawn.keys().cloned());
-            self.retired_datasets.retire(names.collect());
+            self.retired_datasets.set_retired(names.collect());
             let withdrawals = withdrawn.into_values().map(|row| row.withdrawal).collect();
             let is_new = engine.set_withdrawals(withdrawals);
             if engine.set_cards(storage.cards().await?) || is_new {
                 self.retired_datasets.mark_changed();
             }
             self.waiting = storage.unanswered().await? + storage.unanswered_studies().await?;
-            self.seen = Some((version, Instant::now()));
+            self.last_load = Some((version, Instant::now()));
         }
         self.retired_datasets.update(engine);
         let now = self.clock.now();
         if let Some(time) = self.clock.to_store() {
-            storage.saw_time(&time).await?;
+            storage.record_time(&time).await?;
         }
         self.read_policy(engine, storage, &now).await?;
         Ok(now)
@@ -117,24 +118,24 @@ impl OperatorState {
         storage: &Storage,
         now: &Now,
     ) -> Result<(), StorageError> {
-        let mut news = self.policy.news();
-        if matches!(news, Some(Err(_))) {
-            tokio::time::sleep(SAVING).await;
-            news = self.policy.news().or(news);
+        let mut change = self.policy.poll();
+        if matches!(change, Some(Err(_))) {
+            tokio::time::sleep(POLICY_SAVE_DELAY).await;
+            change = self.policy.poll().or(change);
         }
-        match news {
+        match change {
             None => {}
             Some(Ok(policy)) => {
                 tracing::info!("the policy file has changed and applies from now on");
-                policy.remarks().into_iter().for_each(|remark| tracing::warn!("{remark}"));
-                if policy.max_training_jobs != engine.takes_at_once() {
+                policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
+                if policy.max_training_jobs != engine.max_training_jobs() {
                     self.retired_datasets.mark_changed();
                 }
                 engine.set_policy(policy);
-                self.no_policy = None;
+                self.policy_problem = None;
                 let policy = content_hash(self.policy.path()).unwrap_or_default();
                 let version = env!("CARGO_PKG_VERSION").to_owned();
-                storage.note(&now.0, &Event::PolicyLoaded { version, policy }).await?;
+                storage.append_audit(&now.0, &Event::PolicyLoaded { version, policy }).await?;
             }
             Some(Err(problem)) => {
                 let problem = format!(
@@ -143,7 +144,7 @@ impl OperatorState {
                 );
                 tracing::error!("{problem}");
                 engine.suspend(&problem);
-                self.no_policy = Some(problem);
+                self.policy_problem = Some(problem);
             }
         }
         Ok(())
@@ -151,7 +152,7 @@ impl OperatorState {
 
     /// Records which requests (hex hashes) need a data steward, and runs the hook once for each that does. Without a
     /// policy, that need is unknown.
-    pub(super) async fn call(
+    pub(super) async fn update_pending(
         &mut self,
         storage: &Storage,
         asked: Vec<(String, bool)>,
@@ -159,7 +160,7 @@ impl OperatorState {
         for (hash, _) in &asked {
             self.requesters.store(storage, hash).await?;
         }
-        if self.no_policy.is_some() {
+        if self.policy_problem.is_some() {
             return Ok(());
         }
         for (job, waits) in asked {
@@ -168,7 +169,7 @@ impl OperatorState {
             }
             // Force a recount, because the database does not report this process's own changes.
             if waits || storage.mark_steward_not_asked(&job).await? {
-                self.seen = None;
+                self.last_load = None;
             }
         }
         Ok(())
@@ -178,21 +179,21 @@ impl OperatorState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::approval::hook::asked_approvals;
+    use crate::approval::hook::approval_needs;
     use crate::engine::Output;
     use crate::fixtures::steward::offer;
-    use crate::fixtures::{Federation, JOB, enrolled, withdrawn};
+    use crate::fixtures::{Federation, JOB, enrolled_data_dir, withdrawn};
     use crate::policy::EXAMPLE;
     use crate::state::storage::Change;
     use tributary_wire::session::{FromNode, StudyAnswer, StudyReply};
 
     #[tokio::test]
     async fn a_withdrawal_ends_jobs_and_is_in_the_next_hello() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, EXAMPLE).unwrap();
         let storage = dir.storage().await.unwrap();
-        let mut operator = OperatorState::open(&storage, SavedPolicy::new(path)).await.unwrap();
+        let mut operator = OperatorState::open(&storage, PolicyWatcher::new(path)).await.unwrap();
         let mut federation = Federation::new(JOB).accepted();
         let engine = &mut federation.engines[0];
         operator.refresh(engine, &storage).await.unwrap();
@@ -215,31 +216,31 @@ mod tests {
 
     #[tokio::test]
     async fn a_policy_that_is_gone_stops_jobs_until_it_is_back() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, EXAMPLE).unwrap();
         let storage = dir.storage().await.unwrap();
         let mut operator =
-            OperatorState::open(&storage, SavedPolicy::new(path.clone())).await.unwrap();
+            OperatorState::open(&storage, PolicyWatcher::new(path.clone())).await.unwrap();
         let mut federation = Federation::new(JOB).accepted();
         let engine = &mut federation.engines[0];
         operator.refresh(engine, &storage).await.unwrap();
-        assert_eq!(operator.no_policy(), None);
+        assert_eq!(operator.policy_problem(), None);
 
         // A file that disappears briefly, as when an editor saves it, is tolerated.
         std::fs::remove_file(&path).unwrap();
         let back = path.clone();
         let editor = std::thread::spawn(move || {
-            std::thread::sleep(SAVING / 5);
+            std::thread::sleep(POLICY_SAVE_DELAY / 5);
             std::fs::write(back, EXAMPLE).unwrap();
         });
         operator.refresh(engine, &storage).await.unwrap();
         editor.join().unwrap();
-        assert_eq!(operator.no_policy(), None);
+        assert_eq!(operator.policy_problem(), None);
 
         std::fs::remove_file(&path).unwrap();
         let now = operator.refresh(engine, &storage).await.unwrap();
-        let problem = operator.no_policy().unwrap();
+        let problem = operator.policy_problem().unwrap();
         assert!(problem.contains("policy example") && problem.contains("No job runs"), "{problem}");
         let stops = |outputs: &[Output]| {
             outputs.iter().any(|output| matches!(output, Output::Send(FromNode::JobReply(_))))
@@ -247,22 +248,22 @@ mod tests {
         assert!(stops(&engine.reconsider(&now)));
         // The approval may not be needed, so no steward is notified in the meantime.
         let hash = offer(&dir, |_| {}).await;
-        operator.call(&storage, vec![(hash.clone(), true)]).await.unwrap();
+        operator.update_pending(&storage, vec![(hash.clone(), true)]).await.unwrap();
         assert_eq!(storage.unanswered_studies().await.unwrap(), 0);
         std::fs::write(&path, EXAMPLE).unwrap();
         operator.refresh(engine, &storage).await.unwrap();
-        assert_eq!(operator.no_policy(), None);
-        operator.call(&storage, vec![(hash, true)]).await.unwrap();
+        assert_eq!(operator.policy_problem(), None);
+        operator.update_pending(&storage, vec![(hash, true)]).await.unwrap();
         assert_eq!(storage.unanswered_studies().await.unwrap(), 1);
     }
 
     #[tokio::test]
     async fn a_study_that_a_newer_policy_lets_pass_waits_for_no_steward() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, EXAMPLE).unwrap();
         let storage = dir.storage().await.unwrap();
-        let mut operator = OperatorState::open(&storage, SavedPolicy::new(path)).await.unwrap();
+        let mut operator = OperatorState::open(&storage, PolicyWatcher::new(path)).await.unwrap();
         let mut federation = Federation::new(JOB);
         let engine = &mut federation.engines[0];
         operator.refresh(engine, &storage).await.unwrap();
@@ -272,8 +273,8 @@ mod tests {
         let answers = [StudyAnswer::Waits, StudyAnswer::Approved, StudyAnswer::Waits];
         for (answer, waiting) in answers.into_iter().zip([1, 0, 1]) {
             let reply = StudyReply { study, answer, until: 0, message: Default::default() };
-            let asked = asked_approvals(&[Output::Send(FromNode::StudyReply(reply))]);
-            operator.call(&storage, asked).await.unwrap();
+            let asked = approval_needs(&[Output::Send(FromNode::StudyReply(reply))]);
+            operator.update_pending(&storage, asked).await.unwrap();
             operator.refresh(engine, &storage).await.unwrap();
             assert_eq!(operator.waiting, waiting, "{answer}");
         }

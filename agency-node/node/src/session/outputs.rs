@@ -1,28 +1,28 @@
 //! Processes the engine's outputs in order, persisting before sending.
 //!
-//! All writes that must precede a frame form one transaction, and those that [may wait](Write::may_wait) join the next.
-//! A round therefore takes two transactions: the key update together with the previous round, and the charge.
+//! All writes that must precede a frame form one transaction, and those that [may wait](Write::is_deferrable) join the
+//! next. A round therefore takes two transactions: the key update together with the previous round, and the charge.
 
 use tokio::sync::mpsc;
 use tributary_wire::session::{FromNode, Secagg};
 use tributary_wire::v1::NodeFrame;
 
-use super::Ended;
-use crate::engine::{Engine, Now, Output, Record};
+use super::SessionEnd;
+use crate::engine::{Engine, Now, Output, StateChange};
 use crate::state::gate::Gate;
 use crate::state::storage::Durable;
 #[cfg(doc)]
 use crate::state::storage::Write;
-use crate::stop::{Stopping, at_once};
+use crate::stop::{Stopping, immediate_stop_requested};
 
 /// Processes outputs in order, and reports whether the session ended meanwhile. Everything is persisted regardless, so
 /// a failure may waste a charge but never omits one.
-pub(crate) async fn carry_out(
+pub(crate) async fn process_outputs(
     engine: &mut Engine,
     (outputs, now): (Vec<Output>, &Now),
     storage: &impl Durable,
     (gate, to_server, stop): (&mut Gate, &mpsc::Sender<NodeFrame>, &mut Stopping),
-) -> anyhow::Result<Option<Ended>> {
+) -> anyhow::Result<Option<SessionEnd>> {
     let mut ended = None;
     for output in outputs {
         match output {
@@ -37,7 +37,7 @@ pub(crate) async fn carry_out(
                 }
             }
             Output::Upload { job, upload } => {
-                let book = gate.book_news(engine, storage).await?;
+                let book = gate.ledger_update(engine, storage).await?;
                 gate.check(&upload)?;
                 let chunks = upload.into_frames().map(|frame| Secagg { job, frame });
                 let mut frames = book.into_iter().chain(chunks.map(FromNode::Secagg));
@@ -46,15 +46,15 @@ pub(crate) async fn carry_out(
                 }
                 if ended.is_none() {
                     // All messages of the upload were passed to the connection, so mark it as sent in the ledger.
-                    for noted in engine.uploaded(now, job) {
+                    for noted in engine.confirm_upload(now, job) {
                         match noted {
                             Output::Note(problem) => tracing::warn!("{problem}"),
-                            noted => keep(gate, now, noted),
+                            noted => handle_local_output(gate, now, noted),
                         }
                     }
                 }
             }
-            other => keep(gate, now, other),
+            other => handle_local_output(gate, now, other),
         }
     }
     gate.write_due(storage).await?;
@@ -62,15 +62,15 @@ pub(crate) async fn carry_out(
 }
 
 /// Handles an output that is not sent.
-fn keep(gate: &mut Gate, now: &Now, output: Output) {
+fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
     match output {
         Output::Persist(record) => {
-            if let Record::Checkpoint { job, conflict: Some(why), .. } = &record {
+            if let StateChange::Checkpoint { job, conflict: Some(why), .. } = &record {
                 tracing::warn!(%job, "{why}");
             }
-            gate.keep(record);
+            gate.queue_change(record);
         }
-        Output::Audit(event) => gate.note(now, event),
+        Output::Audit(event) => gate.queue_event(now, event),
         Output::Note(text) => tracing::info!("{text}"),
         Output::Send(_) | Output::Upload { .. } => {}
     }
@@ -81,12 +81,12 @@ pub(super) async fn send(
     to_server: &mpsc::Sender<NodeFrame>,
     frame: FromNode,
     stop: &mut Stopping,
-) -> Option<Ended> {
+) -> Option<SessionEnd> {
     tokio::select! {
-        () = at_once(stop) => Some(Ended::Stopped),
+        () = immediate_stop_requested(stop) => Some(SessionEnd::Stopped),
         sent = to_server.send(frame.into()) => match sent {
             Ok(()) => None,
-            Err(_) => Some(Ended::Lost("the connection was closed".into())),
+            Err(_) => Some(SessionEnd::Lost("the connection was closed".into())),
         }
     }
 }

@@ -23,7 +23,9 @@ impl Requesters {
     /// Records the requester of an offer. A frame that ends a study keeps the earlier requester.
     pub(super) fn remember(&mut self, frame: &ToNode) {
         let (hash, requester) = match frame {
-            ToNode::JobOffer(offer) => (JobHash::of(&offer.manifest).to_string(), &offer.requester),
+            ToNode::JobOffer(offer) => {
+                (JobHash::from_canonical(&offer.manifest).to_string(), &offer.requester)
+            }
             ToNode::StudyOffer(offer) if offer.ended.is_none() => {
                 (study_digest(&offer.study).to_string(), &offer.requester)
             }

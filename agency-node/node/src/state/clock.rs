@@ -13,7 +13,7 @@ use crate::engine::Now;
 const STORE_AFTER: Duration = Duration::seconds(30);
 
 /// The clock difference above which the operator is warned.
-const NOTABLE: Duration = Duration::minutes(5);
+const WARNING_THRESHOLD: Duration = Duration::minutes(5);
 
 /// A clock that never goes backwards.
 #[derive(Debug, Clone)]
@@ -52,12 +52,12 @@ impl Clock {
     }
 
     /// Returns a warning if the system clock is behind the latest observed time.
-    pub fn complaint(&self) -> Option<String> {
-        self.complaint_at(OffsetDateTime::now_utc())
+    pub fn warning(&self) -> Option<String> {
+        self.warning_at(OffsetDateTime::now_utc())
     }
 
-    fn complaint_at(&self, system: OffsetDateTime) -> Option<String> {
-        (self.highest - system > NOTABLE).then(|| {
+    fn warning_at(&self, system: OffsetDateTime) -> Option<String> {
+        (self.highest - system > WARNING_THRESHOLD).then(|| {
             let format = |at: OffsetDateTime| at.format(&Rfc3339).unwrap_or_default();
             format!(
                 "the system's clock says {}, but this node has seen {}: approvals, permitted hours and the yearly \
@@ -85,9 +85,9 @@ mod tests {
         assert_eq!(clock.to_store().as_deref(), Some("2026-03-01T12:00:00Z"));
         assert_eq!(clock.at(time("2026-01-01T00:00:00Z")).0, "2026-03-01T12:00:00Z");
         assert_eq!(clock.to_store(), None);
-        let complaint = clock.complaint_at(time("2026-01-01T00:00:00Z")).unwrap();
+        let complaint = clock.warning_at(time("2026-01-01T00:00:00Z")).unwrap();
         assert!(complaint.contains("clock accept"), "{complaint}");
-        assert_eq!(clock.complaint_at(time("2026-03-01T11:58:00Z")), None);
+        assert_eq!(clock.warning_at(time("2026-03-01T11:58:00Z")), None);
         // Also over a restart.
         let mut again = Clock::new(Some("2026-03-01T12:00:00Z"));
         assert_eq!(again.at(time("2026-01-01T00:00:00Z")).0, "2026-03-01T12:00:00Z");

@@ -12,10 +12,10 @@ use crate::state::storage::StorageError;
 use crate::stop::{Stopping, stop_requested};
 
 /// Interval for polling an unwritable disk.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum delay after an outage that recurred immediately because too little space was freed.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// SQLite's result code for a full disk: <https://www.sqlite.org/rescode.html#full>.
 const SQLITE_FULL: u32 = 13;
@@ -30,16 +30,16 @@ pub fn explain(folder: &Path, error: anyhow::Error) -> anyhow::Error {
 
 /// Describes why this process cannot write to a folder, with the remedy.
 pub fn problem(folder: &Path) -> Option<String> {
-    disk::problem(folder).map(|problem| problem.to_string())
+    disk::find_write_problem(folder).map(|problem| problem.to_string())
 }
 
 /// Tracks the periods in which the disk is unwritable.
 pub struct Outage {
     folder: PathBuf,
     /// The polling interval.
-    look: Duration,
+    poll_interval: Duration,
     /// The end of the last outage.
-    over: Option<Instant>,
+    last_end: Option<Instant>,
     /// The initial delay of the last outage.
     pause: Duration,
 }
@@ -47,26 +47,33 @@ pub struct Outage {
 impl Outage {
     /// Creates the tracker for a folder.
     pub fn new(folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), look: LOOK, over: None, pause: LOOK }
+        Self {
+            folder: folder.to_owned(),
+            poll_interval: POLL_INTERVAL,
+            last_end: None,
+            pause: POLL_INTERVAL,
+        }
     }
 
     /// Returns the disk's problem if it may have caused `error`. Other problems are reported once the disk works again.
-    pub fn is_why(&self, error: &anyhow::Error) -> Option<String> {
+    pub fn diagnose(&self, error: &anyhow::Error) -> Option<String> {
         // A software defect must not be retried as an outage.
         if error.is::<NotCharged>() {
             return None;
         }
         let was_full = || {
             let folder = self.folder.display();
-            is_full(error).then(|| format!("there was not enough disk space in {folder}: free some"))
+            is_full(error)
+                .then(|| format!("there was not enough disk space in {folder}: free some"))
         };
         problem(&self.folder).or_else(was_full)
     }
 
     /// Returns when the folder can be written to; `false` if this node is to stop before that.
     pub async fn wait(&mut self, stop: &mut Stopping) -> bool {
-        let is_back = self.over.is_some_and(|over| over.elapsed() < LONGEST);
-        self.pause = if is_back { (self.pause * 2).min(LONGEST) } else { self.look };
+        let recurred = self.last_end.is_some_and(|over| over.elapsed() < MAX_RETRY_DELAY);
+        self.pause =
+            if recurred { (self.pause * 2).min(MAX_RETRY_DELAY) } else { self.poll_interval };
         let mut pause = self.pause;
         loop {
             tokio::select! {
@@ -74,10 +81,10 @@ impl Outage {
                 () = tokio::time::sleep(pause) => {}
             }
             if problem(&self.folder).is_none() {
-                self.over = Some(Instant::now());
+                self.last_end = Some(Instant::now());
                 return true;
             }
-            pause = self.look;
+            pause = self.poll_interval;
         }
     }
 }
@@ -100,7 +107,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let error = explain(dir.path(), anyhow::anyhow!("something else"));
         assert_eq!(format!("{error:#}"), "something else");
-        assert_eq!(Outage::new(dir.path()).is_why(&error), None);
+        assert_eq!(Outage::new(dir.path()).diagnose(&error), None);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "nothing is left over");
     }
 
@@ -109,7 +116,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (tell, mut stop) = tokio::sync::watch::channel(Stop::No);
         let look = Duration::from_millis(5);
-        let mut outage = Outage { look, ..Outage::new(dir.path()) };
+        let mut outage = Outage { poll_interval: look, ..Outage::new(dir.path()) };
         assert!(outage.wait(&mut stop).await && outage.pause == look);
         // An outage that recurs immediately gets a longer backoff.
         assert!(outage.wait(&mut stop).await && outage.pause == 2 * look);

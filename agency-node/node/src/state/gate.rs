@@ -8,15 +8,15 @@ use std::collections::BTreeSet;
 use tributary_secagg::Upload;
 use tributary_wire::session::FromNode;
 
-use crate::book::entry::CHARGED;
-use crate::engine::{Engine, Now, Record};
+use crate::budget_ledger::entry::CHARGED;
+use crate::engine::{Engine, Now, StateChange};
 use crate::state::audit::Event;
-use crate::state::halt::{Marks, ToldBook};
+use crate::state::halt::{Marks, ReportedHead};
 use crate::state::storage::{Durable, StorageError, Write};
 
 /// Maximum number of deferred writes. One round defers its sent marker, a checkpoint, its state and an audit event. The
 /// limit keeps an aggregator from exhausting memory.
-const MOST_WAITING: usize = 4;
+const MAX_DEFERRED_WRITES: usize = 4;
 
 /// Tracks which writes are durable. After a storage error, both the gate and the engine must be rebuilt from durable
 /// state.
@@ -28,12 +28,12 @@ pub struct Gate {
     charged: BTreeSet<String>,
     /// The ledger head that the aggregator must receive before an upload, because a copy of this node's state would
     /// lack the charge.
-    pub told: ToldBook,
+    pub reported_head: ReportedHead,
 }
 
 #[derive(Debug)]
 enum Unwritten {
-    Record(Record),
+    Record(StateChange),
     Audit(Now, Event),
 }
 
@@ -57,16 +57,16 @@ pub struct NotCharged(String);
 impl Gate {
     /// Creates a gate that also reports the ledger's head to the aggregator.
     pub fn new(marks: Marks) -> Self {
-        Self { told: ToldBook::new(marks), ..Self::default() }
+        Self { reported_head: ReportedHead::new(marks), ..Self::default() }
     }
 
     /// Queues a state change for the next transaction.
-    pub fn keep(&mut self, record: Record) {
+    pub fn queue_change(&mut self, record: StateChange) {
         self.unwritten.push(Unwritten::Record(record));
     }
 
     /// Queues an audit event for the next transaction.
-    pub fn note(&mut self, now: &Now, event: Event) {
+    pub fn queue_event(&mut self, now: &Now, event: Event) {
         self.unwritten.push(Unwritten::Audit(now.clone(), event));
     }
 
@@ -76,8 +76,8 @@ impl Gate {
     /// # Errors
     /// From the storage.
     pub async fn write_due(&mut self, storage: &impl Durable) -> Result<(), StorageError> {
-        let is_due = self.unwritten.len() > MOST_WAITING
-            || self.unwritten.iter().any(|unwritten| !unwritten.as_write().may_wait());
+        let is_due = self.unwritten.len() > MAX_DEFERRED_WRITES
+            || self.unwritten.iter().any(|unwritten| !unwritten.as_write().is_deferrable());
         if is_due { self.write_all(storage).await } else { Ok(()) }
     }
 
@@ -93,7 +93,7 @@ impl Gate {
         storage.write(&unwritten.iter().map(Unwritten::as_write).collect::<Vec<_>>()).await?;
         for written in &unwritten {
             if let Unwritten::Record(record) = written {
-                self.durable(record);
+                self.mark_durable(record);
             }
         }
         Ok(())
@@ -104,18 +104,18 @@ impl Gate {
     ///
     /// # Errors
     /// From the storage.
-    pub async fn book_news(
+    pub async fn ledger_update(
         &mut self,
         engine: &mut Engine,
         storage: &impl Durable,
     ) -> Result<Option<FromNode>, StorageError> {
         self.write_all(storage).await?;
-        Ok(self.told.news(engine.book()).map(FromNode::Book))
+        Ok(self.reported_head.next_update(engine.ledger()).map(FromNode::Ledger))
     }
 
     /// Notes what has just become durable.
-    pub fn durable(&mut self, record: &Record) {
-        let Record::Book(entry) = record else { return };
+    pub fn mark_durable(&mut self, record: &StateChange) {
+        let StateChange::Ledger(entry) = record else { return };
         let context = entry.body.get("charge").and_then(|charge| charge.get("ctx"));
         if let Some(context) = context.and_then(|c| c.as_str()).filter(|_| entry.kind == CHARGED) {
             self.charged.insert(context.to_owned());

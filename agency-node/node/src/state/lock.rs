@@ -12,7 +12,7 @@ use tributary_daemon::data_dir::lock::{self, Lock};
 pub const FILE: &str = "node.lock";
 
 /// Empty file that is locked by the process that may write the budget ledger and the list of datasets.
-const BOOK: &str = "book.lock";
+const LEDGER_LOCK_FILE: &str = "book.lock";
 
 /// A holder that does not say who it is.
 const UNKNOWN: &str = "another process";
@@ -26,7 +26,7 @@ pub struct DirLock {
     /// `None` for a command beside the daemon.
     _directory: Option<Lock>,
     /// The ledger lock; `None` while the daemon has lent it to a command.
-    book: Option<Lock>,
+    ledger: Option<Lock>,
 }
 
 /// A failure to take the lock.
@@ -61,9 +61,9 @@ impl DirLock {
     pub fn take(dir: &Path, command: &str) -> Result<Self, LockError> {
         let path = dir.join(FILE);
         let line = format!("{} (process {})", holder_name(command), std::process::id());
-        match Lock::take(&path, TRIES, line.as_bytes()) {
-            Ok(Some(lock)) => match take_book(dir, TRIES)? {
-                Some(book) => Ok(Self { _directory: Some(lock), book: Some(book) }),
+        match Lock::acquire(&path, TRIES, line.as_bytes()) {
+            Ok(Some(lock)) => match lock_ledger(dir, TRIES)? {
+                Some(ledger) => Ok(Self { _directory: Some(lock), ledger: Some(ledger) }),
                 None => {
                     let holder = "a command that changes datasets or budgets".to_owned();
                     Err(LockError::Held { path: dir.to_owned(), holder })
@@ -81,38 +81,38 @@ impl DirLock {
     ///
     /// # Errors
     /// From the file system.
-    pub fn borrow_book(dir: &Path) -> Result<Option<Self>, LockError> {
-        Ok(take_book(dir, 1)?.map(|book| Self { _directory: None, book: Some(book) }))
+    pub fn borrow_ledger(dir: &Path) -> Result<Option<Self>, LockError> {
+        Ok(lock_ledger(dir, 1)?.map(|ledger| Self { _directory: None, ledger: Some(ledger) }))
     }
 
-    /// Releases the ledger lock for a command. Nothing may be written to the ledger until [`Self::take_book_back`]
+    /// Releases the ledger lock for a command. Nothing may be written to the ledger until [`Self::reclaim_ledger`]
     /// succeeds.
-    pub fn lend_book(&mut self) {
-        self.book = None;
+    pub fn lend_ledger(&mut self) {
+        self.ledger = None;
     }
 
     /// Tries to retake the ledger lock, and returns whether that succeeded.
     ///
     /// # Errors
     /// From the file system.
-    pub fn take_book_back(&mut self, dir: &Path) -> Result<bool, LockError> {
-        self.book = take_book(dir, 1)?;
-        Ok(self.book.is_some())
+    pub fn reclaim_ledger(&mut self, dir: &Path) -> Result<bool, LockError> {
+        self.ledger = lock_ledger(dir, 1)?;
+        Ok(self.ledger.is_some())
     }
 }
 
-fn take_book(dir: &Path, tries: u32) -> Result<Option<Lock>, LockError> {
-    let path = dir.join(BOOK);
-    Lock::take(&path, tries, &[]).map_err(|source| LockError::Io { path, source })
+fn lock_ledger(dir: &Path, tries: u32) -> Result<Option<Lock>, LockError> {
+    let path = dir.join(LEDGER_LOCK_FILE);
+    Lock::acquire(&path, tries, &[]).map_err(|source| LockError::Io { path, source })
 }
 
 /// Returns whether any process holds the ledger lock. An earlier daemon writes without this lock and cannot lend it.
 ///
 /// # Errors
 /// From the file system.
-pub fn is_book_held(dir: &Path) -> Result<bool, LockError> {
-    let path = dir.join(BOOK);
-    let holder = lock::holder(&path).map_err(|source| LockError::Io { path, source })?;
+pub fn is_ledger_held(dir: &Path) -> Result<bool, LockError> {
+    let path = dir.join(LEDGER_LOCK_FILE);
+    let holder = lock::read_holder(&path).map_err(|source| LockError::Io { path, source })?;
     Ok(holder.is_some())
 }
 
@@ -122,8 +122,8 @@ pub fn is_book_held(dir: &Path) -> Result<bool, LockError> {
 /// From the file system.
 pub fn held_by(dir: &Path) -> Result<Option<String>, LockError> {
     let path = dir.join(FILE);
-    let said = lock::holder(&path).map_err(|source| LockError::Io { path, source })?;
-    Ok(said.map(|said| match String::from_utf8(said) {
+    let content = lock::read_holder(&path).map_err(|source| LockError::Io { path, source })?;
+    Ok(content.map(|content| match String::from_utf8(content) {
         Ok(words) if !words.is_empty() => words,
         _ => UNKNOWN.to_owned(),
     }))
@@ -144,7 +144,7 @@ fn holder_name(command: &str) -> String {
 mod tests {
     use std::fs::File;
 
-    use tributary_daemon::data_dir::lock::PAUSE;
+    use tributary_daemon::data_dir::lock::RETRY_INTERVAL;
 
     use super::*;
 
@@ -175,7 +175,7 @@ mod tests {
         let look = File::open(dir.path().join(FILE)).unwrap();
         look.try_lock_shared().unwrap();
         let end = std::thread::spawn(move || {
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_INTERVAL);
             drop(look);
         });
         DirLock::take(dir.path(), "serve").unwrap();

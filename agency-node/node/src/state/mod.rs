@@ -1,12 +1,12 @@
 //! The node's durable state: its database, audit log and clock, and the guards against lost or copied state.
 
-pub mod anchor;
-pub mod aside;
 pub mod audit;
 pub mod clock;
 pub(crate) mod disk;
 pub mod gate;
 pub mod halt;
+pub mod ledger_handover;
+pub mod ledger_head;
 pub mod lock;
 pub(crate) mod schema;
 pub mod storage;

@@ -9,7 +9,7 @@ use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
 use super::disk::{Disk, Machine, daemon, hasty};
-use crate::book::Book;
+use crate::budget_ledger::BudgetLedger;
 use crate::fixtures::questions::ask;
 use crate::fixtures::wire::{charges, noted_as_sent};
 
@@ -65,9 +65,9 @@ impl Machine {
 /// check.
 fn check(disk: &Disk) {
     assert_eq!(disk.unpaid, Vec::<String>::new());
-    let book = disk.book();
+    let book = disk.ledger_entries();
     disk.check(&book).unwrap();
-    let status = Book::replay(&book).unwrap().status("d").unwrap();
+    let status = BudgetLedger::replay(&book).unwrap().status("d").unwrap();
     assert!(status.committed <= status.limit);
     let charges = charges(&book);
     let charged: BTreeSet<_> = charges.iter().map(|charge| &charge.ctx).collect();
@@ -88,8 +88,8 @@ fn a_machine_that_dies_at_any_step_has_paid_for_what_left_it() {
     let (steps, left) = {
         let disk = quiet.disk.0.lock().unwrap();
         check(&disk);
-        assert_eq!(charges(&disk.book()).len(), 3);
-        assert_eq!(noted_as_sent(&disk.book()), [(0, 0), (0, 1), (0, 2)]);
+        assert_eq!(charges(&disk.ledger_entries()).len(), 3);
+        assert_eq!(noted_as_sent(&disk.ledger_entries()), [(0, 0), (0, 1), (0, 2)]);
         (disk.steps, disk.left.len())
     };
     assert!(steps > 40 && left >= 6, "{steps} steps, {left} messages");
@@ -99,7 +99,7 @@ fn a_machine_that_dies_at_any_step_has_paid_for_what_left_it() {
         assert!(machine.story(), "step {step} is never reached");
         let disk = machine.disk.0.lock().unwrap();
         check(&disk);
-        let book = disk.book();
+        let book = disk.ledger_entries();
         lost += charges(&book).len() - noted_as_sent(&book).len();
     }
     assert!(lost > 0, "no crash came between a charge and its end");
@@ -116,7 +116,7 @@ fn an_attempt_takes_two_transactions_and_its_note_goes_with_the_next() {
         let (disk, done) = (machine.disk.0.lock().unwrap(), usize::from(attempt) + 1);
         assert_eq!(disk.transactions - before, 2 * done);
         assert_eq!(
-            (charges(&disk.book()).len(), noted_as_sent(&disk.book()).len()),
+            (charges(&disk.ledger_entries()).len(), noted_as_sent(&disk.ledger_entries()).len()),
             (done, done - 1)
         );
     }
@@ -132,7 +132,10 @@ fn question(dies_at: Option<usize>) -> usize {
     let (before, alone) = {
         let mut disk = machine.disk.0.lock().unwrap();
         disk.dies_at = dies_at.map(|step| disk.steps + step);
-        (disk.steps, Book::replay(&disk.book()).unwrap().status("d").unwrap().committed)
+        (
+            disk.steps,
+            BudgetLedger::replay(&disk.ledger_entries()).unwrap().status("d").unwrap().committed,
+        )
     };
     machine.federation.change(ask);
     machine.offer();
@@ -144,15 +147,15 @@ fn question(dies_at: Option<usize>) -> usize {
     {
         let disk = machine.disk.0.lock().unwrap();
         check(&disk);
-        let book = Book::replay(&disk.book()).unwrap();
+        let book = BudgetLedger::replay(&disk.ledger_entries()).unwrap();
         let open: Vec<&String> = book.account("d").unwrap().open.keys().collect();
         assert_eq!(open, [&training.hash().to_string()]);
-        let has_charged = !charges(&disk.book()).is_empty();
+        let has_charged = !charges(&disk.ledger_entries()).is_empty();
         assert_eq!(book.status("d").unwrap().committed > alone, has_charged);
     }
     machine.federation.job = training.clone();
     machine.attempt(0, Some(&facts));
-    let charged = charges(&machine.disk.0.lock().unwrap().book());
+    let charged = charges(&machine.disk.0.lock().unwrap().ledger_entries());
     assert_eq!(charged.last().unwrap().job, training.hash().to_string());
     steps
 }
@@ -193,9 +196,9 @@ fn two_jobs(dies_at: Option<usize>) -> usize {
     in_turn(&mut machine, 1);
     let disk = machine.disk.0.lock().unwrap();
     assert_eq!(disk.unpaid, Vec::<String>::new());
-    let book = disk.book();
+    let book = disk.ledger_entries();
     disk.check(&book).unwrap();
-    assert_eq!(Book::replay(&book).unwrap().account("d").unwrap().open.len(), 2);
+    assert_eq!(BudgetLedger::replay(&book).unwrap().account("d").unwrap().open.len(), 2);
     let charged = charges(&book);
     let again =
         charged.iter().filter(|charge| charge.attempt == 1).map(|charge| charge.job.clone());
@@ -229,7 +232,10 @@ fn an_upload_that_is_cut_is_paid_for_and_not_noted_as_sent() {
     machine.attempt(0, Some(&facts));
     {
         let disk = machine.disk.0.lock().unwrap();
-        assert_eq!((charges(&disk.book()).len(), noted_as_sent(&disk.book()).len()), (1, 0));
+        assert_eq!(
+            (charges(&disk.ledger_entries()).len(), noted_as_sent(&disk.ledger_entries()).len()),
+            (1, 0)
+        );
         assert!(disk.left.is_empty());
     }
     // The next attempt is a new vector and a new charge; the lost one is not given back.
@@ -237,8 +243,8 @@ fn an_upload_that_is_cut_is_paid_for_and_not_noted_as_sent() {
     machine.attempt(1, Some(&facts));
     machine.end();
     let disk = machine.disk.0.lock().unwrap();
-    assert_eq!(charges(&disk.book()).len(), 2);
-    assert_eq!(noted_as_sent(&disk.book()), [(0, 1)]);
+    assert_eq!(charges(&disk.ledger_entries()).len(), 2);
+    assert_eq!(noted_as_sent(&disk.ledger_entries()), [(0, 1)]);
     check(&disk);
 }
 
@@ -278,7 +284,7 @@ proptest! {
                 10 => {
                     // A restored backup must be up to date, or the node refuses to start.
                     let disk = machine.disk.0.lock().unwrap();
-                    let book = disk.book();
+                    let book = disk.ledger_entries();
                     let older = &book[..number.min(book.len())];
                     let newest = disk.head.clone().unwrap().length as usize;
                     prop_assert_eq!(disk.check(older).is_ok(), older.len() >= newest);
@@ -289,7 +295,7 @@ proptest! {
             let disk = machine.disk.0.lock().unwrap();
             check(&disk);
             // Nothing that was charged is ever given back, over any number of crashes.
-            let spent = Book::replay(&disk.book()).unwrap().status("d").unwrap().spent;
+            let spent = BudgetLedger::replay(&disk.ledger_entries()).unwrap().status("d").unwrap().spent;
             prop_assert!(spent >= most);
             most = spent;
         }

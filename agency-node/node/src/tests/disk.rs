@@ -9,18 +9,18 @@ use tributary_secagg::Limits;
 use tributary_wire::session::{FromNode, ToNode};
 use tributary_wire::v1::NodeFrame;
 
-use crate::engine::{Engine, Output, Record, Secret};
+use crate::engine::{Engine, Output, Secret, StateChange};
 use crate::fixtures::{Federation, JOB, book_of, now, stored_jobs, wire};
-use crate::session::{Ended, carry_out};
-use crate::state::anchor::{Anchor, AnchorError, head_after};
+use crate::session::{SessionEnd, process_outputs};
 use crate::state::gate::Gate;
+use crate::state::ledger_head::{LedgerHeadError, LedgerHeadFile, head_after};
 use crate::state::storage::{Durable, StorageError, Write};
 
 /// The durable state and the crash schedule.
 #[derive(Default)]
 pub(super) struct Disk {
     /// Written and synced, in order.
-    pub(super) durable: Vec<Record>,
+    pub(super) durable: Vec<StateChange>,
     /// The content of the ledger's head file.
     pub(super) head: Option<Head>,
     /// Transactions that became durable.
@@ -47,13 +47,13 @@ pub(super) struct Shared(pub(super) Arc<Mutex<Disk>>);
 
 impl Disk {
     /// Returns the budget ledger as a restart would find it.
-    pub(super) fn book(&self) -> Vec<Entry> {
+    pub(super) fn ledger_entries(&self) -> Vec<Entry> {
         book_of(&self.durable)
     }
 
     /// Runs the startup check on a ledger.
-    pub(super) fn check(&self, book: &[Entry]) -> Result<(), AnchorError> {
-        Anchor::in_dir("anywhere".as_ref()).check(self.head.clone(), book, Some(0))
+    pub(super) fn check(&self, book: &[Entry]) -> Result<(), LedgerHeadError> {
+        LedgerHeadFile::in_dir("anywhere".as_ref()).check(self.head.clone(), book, Some(0))
     }
 
     /// Performs one write step, or crashes if this is the scheduled step.
@@ -76,22 +76,23 @@ impl Disk {
         });
         let cached: Vec<_> = cached.collect();
         self.step()?;
-        let waits_for_head = |record: &Record| {
-            !Write::Record(record).may_wait() && !book_of(std::slice::from_ref(record)).is_empty()
+        let waits_for_head = |record: &StateChange| {
+            !Write::Record(record).is_deferrable()
+                && !book_of(std::slice::from_ref(record)).is_empty()
         };
         let is_flushed = cached.iter().any(waits_for_head);
         self.durable.extend(cached);
         self.transactions += 1;
         self.step()?;
         if is_flushed {
-            self.head = self.book().last().map(head_after);
+            self.head = self.ledger_entries().last().map(head_after);
         }
         // And before anything else happens.
         self.step()
     }
 
     fn leaves(&mut self, frame: &FromNode, limits: &Limits) {
-        self.unpaid.extend(wire::unpaid(frame, &self.book(), limits));
+        self.unpaid.extend(wire::unpaid(frame, &self.ledger_entries(), limits));
         self.left.extend(wire::masked(frame, limits));
     }
 }
@@ -121,7 +122,7 @@ impl Machine {
         {
             let mut state = disk.0.lock().unwrap();
             state.durable = federation.persisted[0].iter().map(copy).collect();
-            state.head = state.book().last().map(head_after);
+            state.head = state.ledger_entries().last().map(head_after);
             state.dies_at = dies_at;
         }
         federation.driver = Some(driver(disk.clone(), federation.limits));
@@ -135,7 +136,7 @@ impl Machine {
             return false;
         }
         (disk.dead, disk.dies_at, disk.is_revived) = (false, None, true);
-        disk.check(&disk.book()).unwrap();
+        disk.check(&disk.ledger_entries()).unwrap();
         let mut engine = self.federation.revived(0, &disk.durable);
         for question in stored_jobs(&disk.durable).iter().filter(|job| job.is_question()) {
             for output in engine.end_interrupted(&now(), question) {
@@ -173,14 +174,14 @@ pub(super) fn daemon(disk: Shared, limits: Limits) -> Boxed {
             outgoing.close();
         }
         let mut stop = stop.clone();
-        let carried = runtime.block_on(carry_out(
+        let carried = runtime.block_on(process_outputs(
             engine,
             (outputs, &now()),
             &disk,
             (&mut gate, &to_server, &mut stop),
         ));
         match carried {
-            Ok(None | Some(Ended::Lost(_))) => {}
+            Ok(None | Some(SessionEnd::Lost(_))) => {}
             Ok(other) => panic!("{other:?}"),
             Err(error) => assert!(error.to_string().contains("power cut"), "{error}"),
         }
@@ -219,54 +220,63 @@ pub(super) fn hasty(disk: Shared, limits: Limits) -> Boxed {
     })
 }
 
-fn copy(record: &Record) -> Record {
+fn copy(record: &StateChange) -> StateChange {
     match record {
-        Record::Book(entry) => Record::Book(entry.clone()),
-        Record::Accepted { entry, job, manifest } => {
-            Record::Accepted { entry: entry.clone(), job: job.clone(), manifest: manifest.clone() }
+        StateChange::Ledger(entry) => StateChange::Ledger(entry.clone()),
+        StateChange::Accepted { entry, job, manifest } => StateChange::Accepted {
+            entry: entry.clone(),
+            job: job.clone(),
+            manifest: manifest.clone(),
+        },
+        StateChange::Released { entry, job } => {
+            StateChange::Released { entry: entry.clone(), job: job.clone() }
         }
-        Record::Released { entry, job } => {
-            Record::Released { entry: entry.clone(), job: job.clone() }
+        StateChange::Epoch { job, secret } => {
+            StateChange::Epoch { job: job.clone(), secret: Secret(secret.0.clone()) }
         }
-        Record::Epoch { job, secret } => {
-            Record::Epoch { job: job.clone(), secret: Secret(secret.0.clone()) }
+        StateChange::EpochAnswered { job, number } => {
+            StateChange::EpochAnswered { job: job.clone(), number: *number }
         }
-        Record::Answered { job, number } => Record::Answered { job: job.clone(), number: *number },
-        Record::State { job, state, certificate, client_state } => Record::State {
+        StateChange::State { job, state, certificate, client_state } => StateChange::State {
             job: job.clone(),
             state: state.clone(),
             certificate: certificate.clone(),
             client_state: client_state.as_ref().map(|client_state| Secret(client_state.0.clone())),
         },
-        Record::Start { job, state } => Record::Start { job: job.clone(), state: state.clone() },
-        Record::ClientState { job, client_state } => {
-            Record::ClientState { job: job.clone(), client_state: Secret(client_state.0.clone()) }
+        StateChange::Start { job, state } => {
+            StateChange::Start { job: job.clone(), state: state.clone() }
         }
-        Record::HeldOut { job, table } => {
-            Record::HeldOut { job: job.clone(), table: table.clone() }
-        }
-        Record::Checkpoint { job, length, head, signature, conflict } => Record::Checkpoint {
+        StateChange::ClientState { job, client_state } => StateChange::ClientState {
             job: job.clone(),
-            length: *length,
-            head: *head,
-            signature: *signature,
-            conflict: conflict.clone(),
+            client_state: Secret(client_state.0.clone()),
         },
-        Record::Ended { entry, job, outcome, keeps } => Record::Ended {
+        StateChange::HeldOut { job, table } => {
+            StateChange::HeldOut { job: job.clone(), table: table.clone() }
+        }
+        StateChange::Checkpoint { job, length, head, signature, conflict } => {
+            StateChange::Checkpoint {
+                job: job.clone(),
+                length: *length,
+                head: *head,
+                signature: *signature,
+                conflict: conflict.clone(),
+            }
+        }
+        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps } => StateChange::Ended {
             entry: entry.clone(),
             job: job.clone(),
             outcome: outcome.clone(),
-            keeps: *keeps,
+            keeps_tensors: *keeps,
         },
-        Record::RequestClosed { job, outcome } => {
-            Record::RequestClosed { job: job.clone(), outcome: outcome.clone() }
+        StateChange::RequestClosed { job, outcome } => {
+            StateChange::RequestClosed { job: job.clone(), outcome: outcome.clone() }
         }
         // The request of a query that needs no approval.
-        Record::Requested { job, manifest, at } => {
-            Record::Requested { job: job.clone(), manifest: manifest.clone(), at: at.clone() }
+        StateChange::Requested { job, manifest, at } => {
+            StateChange::Requested { job: job.clone(), manifest: manifest.clone(), at: at.clone() }
         }
-        Record::Pinned(_) => panic!("everybody is believed in this federation"),
-        Record::StudyOffered { .. } | Record::StudyEnded { .. } => {
+        StateChange::Pinned(_) => panic!("everybody is believed in this federation"),
+        StateChange::StudyOffered { .. } | StateChange::StudyEnded { .. } => {
             panic!("nobody asks for access")
         }
     }

@@ -10,10 +10,10 @@ use tributary_secagg::{NodeSet, ServerMessage};
 use tributary_wire::session::{FromNode, Secagg, ToNode};
 
 use super::disk::Shared;
-use crate::engine::{Output, Record};
+use crate::engine::{Output, StateChange};
 use crate::fixtures::wire::{charges, masked};
 use crate::fixtures::{Federation, JOB, book_of, job_without_noise, now};
-use crate::session::carry_out;
+use crate::session::process_outputs;
 use crate::state::gate::Gate;
 
 /// The sources of the engine and of the daemon without tests and fixtures.
@@ -57,11 +57,11 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     // Only one place turns records into a vector, and only one sends it. The privacy audit's entry point returns
     // vectors of synthetic records, and the node never calls it.
     let makers = [("audit.rs".to_owned(), 1), ("round.rs".to_owned(), 1)];
-    assert_eq!(places("contribution::make("), makers);
+    assert_eq!(places("contribution::compute_lanes("), makers);
     // Simulations without secure aggregation add the numbers themselves, and nothing of the node calls that.
-    assert_eq!(places("contribution::vector("), once("unmasked.rs"));
+    assert_eq!(places("contribution::compute_vector("), once("unmasked.rs"));
     assert_eq!(places("unmasked::"), []);
-    assert_eq!(places("contribution::counted("), makers);
+    assert_eq!(places("contribution::query_vector("), makers);
     assert_eq!(places("contribution::analysis_vector("), makers);
     assert_eq!(places("audit::analysis_vector"), []);
     assert_eq!(places("audit::vector"), []);
@@ -70,8 +70,8 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     assert_eq!(places(".release_upload("), once("round.rs"));
     assert_eq!(places("NodeOutput::Upload("), once("round.rs"));
     let round = sources().into_iter().find(|(path, _)| path.ends_with("job/round.rs")).unwrap().1;
-    let charge = round.find("book.charge(").unwrap();
-    let persist = charge + round[charge..].find("Persist(Record::Book(entry))").unwrap();
+    let charge = round.find("ledger.charge(").unwrap();
+    let persist = charge + round[charge..].find("Persist(StateChange::Ledger(entry))").unwrap();
     let release = round.find(".release_upload(").unwrap();
     assert!(charge < persist && persist < release, "charge, persist, release: in this order");
     // Only the driver carries uploads out, behind the gate.
@@ -93,7 +93,7 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
             let mut sent = Vec::new();
             for output in engine.handle(&now(), frame) {
                 match output {
-                    Output::Persist(record) => gate.durable(&record),
+                    Output::Persist(record) => gate.mark_durable(&record),
                     Output::Upload { job, upload } => {
                         gate.check(&upload).unwrap();
                         assert!(Gate::default().check(&upload).is_err(), "a gate without memory");
@@ -174,14 +174,14 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     federation.driver = Some(Box::new(move |engine, frame| {
         let mut outputs = engine.handle(&now(), frame);
-        let charge = |o: &Output| matches!(o, Output::Persist(Record::Book(entry)) if entry.kind == "budget-charged");
+        let charge = |o: &Output| matches!(o, Output::Persist(StateChange::Ledger(entry)) if entry.kind == "budget-charged");
         outputs.retain(|output| !charge(output));
         let (to_server, mut outgoing) = tokio::sync::mpsc::channel(4096);
         let (_told, mut stop) = tokio::sync::watch::channel(crate::stop::Stop::No);
         let mut gate = Gate::default();
         let carry = (&mut gate, &to_server, &mut stop);
         let time = now();
-        let carried = carry_out(engine, (outputs, &time), &disk, carry);
+        let carried = process_outputs(engine, (outputs, &time), &disk, carry);
         if let Err(error) = runtime.block_on(carried) {
             assert!(error.to_string().contains("not in the budget ledger"), "{error}");
             *seen.lock().unwrap() += 1;

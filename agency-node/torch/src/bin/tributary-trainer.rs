@@ -9,7 +9,7 @@ use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 
 use tributary_data::Assets;
-use tributary_torch::{configure, first_pass, sandbox, trainer, version, with_threads};
+use tributary_torch::{configure, sandbox, trainer, version, warm_up, with_threads};
 use tributary_training::remote::{Backend, Confinement, Network, serve};
 use tributary_training::trainers::has_cuda;
 use tributary_training::{Compute, Trainer, TrainerError};
@@ -28,14 +28,14 @@ impl Backend for Torch {
         let device = configure(compute).map_err(|e| e.to_string())?;
         self.assets = assets.clone();
         // On the CPU, libtorch reads its system information in this pass and needs no files afterwards.
-        first_pass().map_err(|e| e.to_string())?;
+        warm_up().map_err(|e| e.to_string())?;
         let files = early.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
         let sandbox = sandbox::filter_calls(&files)?;
-        watch().map_err(|e| e.to_string())?;
+        exit_with_parent().map_err(|e| e.to_string())?;
         Ok((device, sandbox))
     }
 
-    fn make(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError> {
+    fn make_trainer(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError> {
         trainer(&network.model, network.inputs, network.outputs, &self.assets)
     }
 
@@ -46,7 +46,7 @@ impl Backend for Torch {
 
 fn main() -> ExitCode {
     if let Some(argument) = std::env::args().nth(1) {
-        return told(&argument);
+        return handle_argument(&argument);
     }
     // Make this process the OOM killer's first choice.
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn told(argument: &str) -> ExitCode {
+fn handle_argument(argument: &str) -> ExitCode {
     match argument {
         "--version" | "-V" => println!("tributary-trainer {}", env!("CARGO_PKG_VERSION")),
         "--help" | "-h" => println!(
@@ -85,7 +85,7 @@ fn socket(end: impl AsFd) -> io::Result<UnixStream> {
 }
 
 /// Exits this process as soon as its parent exits, even during a call.
-fn watch() -> io::Result<()> {
+fn exit_with_parent() -> io::Result<()> {
     let mut parent = socket(io::stdout())?;
     std::thread::spawn(move || {
         let _ = parent.read(&mut [0]);

@@ -47,7 +47,7 @@ pub(super) fn load(
     for ((name, ..), tensor) in wanted.iter().zip(&tensors) {
         let id = network.tensor(name)?;
         match parameters.is_trainable(id) {
-            true => parameters.begin_from(id, tensor)?,
+            true => parameters.set_origin(id, tensor)?,
             false => parameters.share(id, tensor)?,
         }
     }

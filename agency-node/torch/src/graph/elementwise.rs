@@ -6,12 +6,12 @@ use tch::{TchError, Tensor};
 use tributary_job::family::graph::{Function, Map, Operator};
 
 use crate::private::PrivateError;
-use crate::private::nn::VALUES;
+use crate::private::nn::SIMD_BLOCK;
 
 /// A function of each number, by PyTorch's definition and with its defaults.
 pub(super) fn map(x: &Tensor, step: &Map) -> Result<Tensor, PrivateError> {
     let f = |x: &Tensor| function(x, step.f, &step.with);
-    if is_exact(step.f) { Ok(f(x)?) } else { alike(x, f) }
+    if is_exact(step.f) { Ok(f(x)?) } else { apply_padded(x, f) }
 }
 
 /// Whether a function rounds at most once, so that its result is bit-identical with any instruction set.
@@ -20,8 +20,8 @@ fn is_exact(f: Function) -> bool {
     matches!(f, Abs | Clamp | Hardtanh | LeakyRelu | Neg | Not | Relu)
 }
 
-fn function(x: &Tensor, f: Function, with: &[f64]) -> Result<Tensor, TchError> {
-    let first = with.first().copied();
+fn function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, TchError> {
+    let first = arguments.first().copied();
     match f {
         Function::Relu => x.f_relu(),
         Function::Gelu => x.f_gelu("none"),
@@ -52,7 +52,7 @@ fn function(x: &Tensor, f: Function, with: &[f64]) -> Result<Tensor, TchError> {
         Function::Reciprocal => x.f_reciprocal(),
         Function::Sin => x.f_sin(),
         Function::Cos => x.f_cos(),
-        Function::Clamp => match with {
+        Function::Clamp => match arguments {
             [low, high, ..] => x.f_clamp(*low, *high),
             _ => x.f_clamp_min(first.unwrap_or(f64::NEG_INFINITY)),
         },
@@ -66,14 +66,14 @@ fn function(x: &Tensor, f: Function, with: &[f64]) -> Result<Tensor, TchError> {
 /// libtorch processes one SIMD register at a time. One large value can send the whole register down a code path with
 /// different rounding (SLEEF's sine and cosine do, as does GELU on ARM), and a tensor's tail takes another path too.
 /// Each record is therefore padded to whole registers, so that no register spans two records.
-pub(super) fn alike(
+pub(super) fn apply_padded(
     x: &Tensor,
     f: impl FnOnce(&Tensor) -> Result<Tensor, TchError>,
 ) -> Result<Tensor, PrivateError> {
     let size = x.size();
     let rows = size.first().copied().unwrap_or(1).max(1);
     let count = x.numel() as i64 / rows;
-    let missing = (VALUES - count % VALUES) % VALUES;
+    let missing = (SIMD_BLOCK - count % SIMD_BLOCK) % SIMD_BLOCK;
     if missing == 0 {
         return Ok(f(x)?);
     }
@@ -112,7 +112,7 @@ mod tests {
 
     /// Mimics a library whose result depends on the largest value in a register.
     fn by_register(x: &Tensor) -> Result<Tensor, TchError> {
-        let registers = x.f_reshape([-1, VALUES])?;
+        let registers = x.f_reshape([-1, SIMD_BLOCK])?;
         registers.f_add(&registers.f_amax([1], true)?)?.f_reshape(x.size())
     }
 
@@ -122,7 +122,7 @@ mod tests {
             let beside = |other: f32| {
                 let records = Tensor::from_slice(&[1.0, other, 1.0]).view([3, 1, 1]);
                 let records = records.expand([3, 1, width], false).contiguous();
-                let found = alike(&records, by_register).unwrap();
+                let found = apply_padded(&records, by_register).unwrap();
                 assert_eq!(found.size(), [3, 1, width]);
                 [0, 2].map(|record| found.narrow(0, record, 1))
             };

@@ -5,8 +5,8 @@
 use tch::Tensor;
 use tributary_job::family::graph::{Attention, Cell, Norm, NormOver};
 
-use super::elementwise::alike;
-use super::forms::{aligned, expand};
+use super::elementwise::apply_padded;
+use super::shape_ops::{align_rank, expand};
 use crate::private::{ParameterId, PrivateError, Tape};
 
 /// Tensors of a recurrent layer.
@@ -42,7 +42,7 @@ pub(super) fn norm(
 /// Multiplies matrices, broadcasting the leading dimensions.
 pub(super) fn matmul(x: &Tensor, y: &Tensor) -> Result<Tensor, PrivateError> {
     let dims = x.dim().max(y.dim());
-    Ok(aligned(x, dims)?.f_matmul(&aligned(y, dims)?)?)
+    Ok(align_rank(x, dims)?.f_matmul(&align_rank(y, dims)?)?)
 }
 
 /// Computes scaled dot-product attention with an optional mask. The result has shape `size`.
@@ -70,7 +70,7 @@ pub(super) fn attention(
     let mask = match mask {
         None => None,
         Some(mask) => {
-            let mask = aligned(mask, size.len())?;
+            let mask = align_rank(mask, size.len())?;
             // Most masks are the same for all heads.
             let shared = mask.size().iter().take(front.len()).skip(1).all(|size| *size == 1);
             let mask = match shared {
@@ -80,7 +80,7 @@ pub(super) fn attention(
             Some(if step.adds_mask { mask } else { mask.f_ne(0.0)? })
         }
     };
-    let seen = Tensor::f_scaled_dot_product_attention(
+    let attended = Tensor::f_scaled_dot_product_attention(
         &heads_of(q, heads, front)?,
         &heads_of(k, heads, front)?,
         &heads_of(v, heads, front)?,
@@ -90,7 +90,7 @@ pub(super) fn attention(
         step.scale,
         false,
     )?;
-    Ok(seen.f_reshape(size)?)
+    Ok(attended.f_reshape(size)?)
 }
 
 /// Maps `[B, n, times, in]` to the hidden states of all time steps. The tape sums the recurrent weights' gradients over
@@ -106,16 +106,16 @@ pub(super) fn recurrent(
     let width = tape.parameters().value(gates.state.0)?.size().last().copied().unwrap_or(1);
     let size: Vec<i64> = x.size().into_iter().take(2).chain([width]).collect();
     let start = Tensor::f_zeros(size, (x.kind(), x.device()))?;
-    let (mut state, mut memory) = (start.shallow_clone(), start);
+    let (mut state, mut cell_state) = (start.shallow_clone(), start);
     let mut states = Vec::with_capacity(inputs.len());
     let times: Vec<&Tensor> =
         if backwards { inputs.iter().rev().collect() } else { inputs.iter().collect() };
     for input in times {
-        let own = tape.linear(&state, gates.state.0, gates.state.1)?;
-        (state, memory) = match cell {
-            Cell::Lstm => lstm(&input.f_add(&own)?, &memory)?,
-            Cell::Gru => (gru(input, &own, &state)?, memory),
-            Cell::Rnn => (tanh(&input.f_add(&own)?)?, memory),
+        let hidden = tape.linear(&state, gates.state.0, gates.state.1)?;
+        (state, cell_state) = match cell {
+            Cell::Lstm => lstm(&input.f_add(&hidden)?, &cell_state)?,
+            Cell::Gru => (gru(input, &hidden, &state)?, cell_state),
+            Cell::Rnn => (tanh(&input.f_add(&hidden)?)?, cell_state),
         };
         states.push(state.shallow_clone());
     }
@@ -127,33 +127,34 @@ pub(super) fn recurrent(
 
 /// Returns the hidden and cell states (Hochreiter and Schmidhuber 1997, with a forget gate); gates in the order input,
 /// forget, cell, output.
-fn lstm(gates: &Tensor, memory: &Tensor) -> Result<(Tensor, Tensor), PrivateError> {
-    let [input, forget, cell, output] = parts(gates)?;
-    let kept = sigmoid(&forget)?.f_mul(memory)?;
-    let memory = kept.f_add(&sigmoid(&input)?.f_mul(&tanh(&cell)?)?)?;
-    Ok((sigmoid(&output)?.f_mul(&tanh(&memory)?)?, memory))
+fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), PrivateError> {
+    let [input, forget, cell, output] = split_gates(gates)?;
+    let kept = sigmoid(&forget)?.f_mul(cell_state)?;
+    let cell_state = kept.f_add(&sigmoid(&input)?.f_mul(&tanh(&cell)?)?)?;
+    Ok((sigmoid(&output)?.f_mul(&tanh(&cell_state)?)?, cell_state))
 }
 
 /// The state (Cho et al. 2014), with the reset gate applied after the linear map, as in PyTorch; gates in the order
 /// reset, update, new.
-fn gru(input: &Tensor, own: &Tensor, state: &Tensor) -> Result<Tensor, PrivateError> {
-    let ([reset, update, new], [own_reset, own_update, own_new]) = (parts(input)?, parts(own)?);
-    let reset = sigmoid(&reset.f_add(&own_reset)?)?;
-    let update = sigmoid(&update.f_add(&own_update)?)?;
-    let new = tanh(&new.f_add(&reset.f_mul(&own_new)?)?)?;
+fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, PrivateError> {
+    let ([reset, update, new], [hidden_reset, hidden_update, hidden_new]) =
+        (split_gates(input)?, split_gates(hidden)?);
+    let reset = sigmoid(&reset.f_add(&hidden_reset)?)?;
+    let update = sigmoid(&update.f_add(&hidden_update)?)?;
+    let new = tanh(&new.f_add(&reset.f_mul(&hidden_new)?)?)?;
     Ok(new.f_add(&update.f_mul(&state.f_sub(&new)?)?)?)
 }
 
-fn parts<const N: usize>(gates: &Tensor) -> Result<[Tensor; N], PrivateError> {
+fn split_gates<const N: usize>(gates: &Tensor) -> Result<[Tensor; N], PrivateError> {
     let parts = gates.f_chunk(N as i64, -1)?;
     <[Tensor; N]>::try_from(parts)
         .map_err(|parts| PrivateError::Network(format!("{} gates, not {N}", parts.len())))
 }
 
 fn sigmoid(x: &Tensor) -> Result<Tensor, PrivateError> {
-    alike(x, Tensor::f_sigmoid)
+    apply_padded(x, Tensor::f_sigmoid)
 }
 
 fn tanh(x: &Tensor) -> Result<Tensor, PrivateError> {
-    alike(x, Tensor::f_tanh)
+    apply_padded(x, Tensor::f_tanh)
 }

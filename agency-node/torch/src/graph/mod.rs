@@ -5,14 +5,14 @@
 
 mod base;
 mod elementwise;
-mod forms;
+mod gradient_strategy;
 mod layers;
 mod network;
-mod numbers;
+mod regression;
 mod rows;
-mod times;
-mod ways;
-mod windows;
+mod shape_ops;
+mod spatial;
+mod survival;
 
 use tch::Kind;
 use tributary_data::Assets;
@@ -24,12 +24,12 @@ use tributary_training::survival::follow_up::Intervals;
 use tributary_training::{Batch, EventLosses, Rows, TokenLosses, TrainerError};
 
 use crate::compute;
-use crate::inputs::{IGNORED, Inputs, spread};
-use crate::unit_sums::{Core, Shape};
+use crate::inputs::{IGNORED, Inputs, quasi_random};
+use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{NAME, failed};
+use crate::{NAME, backend_error};
 use network::Interpreter;
-use rows::Reader;
+use rows::RowReader;
 
 /// Trains custom networks.
 pub type GraphTrainer = UnitTrainer<Graphs>;
@@ -37,15 +37,15 @@ pub type GraphTrainer = UnitTrainer<Graphs>;
 /// A network over rows of a table.
 #[derive(Debug)]
 pub struct Graphs {
-    reader: Reader,
+    reader: RowReader,
     /// Number of logits; 1 for a survival model; 0 if the network predicts values of the row itself.
     outputs: usize,
     /// Number of row values that the network predicts, if any.
-    numbers: Option<usize>,
+    target_width: Option<usize>,
     /// The time intervals of a survival network.
     intervals: Option<Intervals>,
     has_dropout: bool,
-    one_by_one: bool,
+    separate_passes: bool,
 }
 
 impl GraphTrainer {
@@ -61,7 +61,7 @@ impl GraphTrainer {
         outputs: usize,
         assets: &Assets,
     ) -> Result<Self, TrainerError> {
-        let reader = Reader::new(model, inputs);
+        let reader = RowReader::new(model, inputs);
         if reader.width() != inputs {
             return Err(TrainerError::FeatureWidth { expected: reader.width(), found: inputs });
         }
@@ -69,18 +69,19 @@ impl GraphTrainer {
         let intervals = match &model.intervals[..] {
             [] => None,
             ends => Some(
-                Intervals::new(ends).ok_or_else(|| refused("interval ends that do not increase".into()))?,
+                Intervals::new(ends)
+                    .ok_or_else(|| refused("interval ends that do not increase".into()))?,
             ),
         };
-        let mut parameters = compute::parameters();
-        let network = Interpreter::new(&mut parameters, model).map_err(failed)?;
-        base::load(model, &network, &mut parameters, assets).map_err(failed)?;
-        let numbers = model.target.map(|target| match target {
+        let mut parameters = compute::empty_parameters();
+        let network = Interpreter::new(&mut parameters, model).map_err(backend_error)?;
+        base::load(model, &network, &mut parameters, assets).map_err(backend_error)?;
+        let target_width = model.target.map(|target| match target {
             Target::Inputs => reader.width(),
-            Target::Features => reader.learned(),
+            Target::Features => reader.target_width(),
         });
         let logits = intervals.as_ref().map_or(outputs, Intervals::count);
-        let (found, wanted) = (network.outputs(), numbers.unwrap_or(logits));
+        let (found, wanted) = (network.outputs(), target_width.unwrap_or(logits));
         if found != wanted as i64 {
             return Err(refused(format!(
                 "the network has {found} outputs, but the data need {wanted}"
@@ -89,34 +90,34 @@ impl GraphTrainer {
         let family = Graphs {
             reader,
             outputs,
-            numbers,
+            target_width,
             intervals,
             has_dropout: network.has_dropout(),
-            one_by_one: ways::one_by_one(model),
+            separate_passes: gradient_strategy::needs_separate_passes(model),
         };
-        let shape = Shape {
+        let shape = BatchingSpec {
             name: format!("{model:?}"),
             microbatch: model.microbatch,
             // The interpreter pads each record's values itself.
             positions: 0,
         };
-        let core = Core::new(network, parameters, shape, &model.layout(inputs, outputs))?;
+        let core = TrainerCore::new(network, parameters, shape, &model.layout(inputs, outputs))?;
         Ok(Self { core, family })
     }
 }
 
 impl Graphs {
     /// Converts rows and labels to inputs with targets.
-    fn told(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
+    fn inputs_with_targets(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
         let salt = self.has_dropout.then_some(salt);
         if let Some(intervals) = &self.intervals {
             let bad = labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
             let inputs = self.reader.read(rows, bad, salt);
-            let [followed, events] = times::follow_ups(labels, intervals);
+            let [followed, events] = survival::follow_ups(labels, intervals);
             let count = intervals.count();
-            return inputs.with_real(followed, count).with_real(events, count);
+            return inputs.with_floats(followed, count).with_floats(events, count);
         }
-        if self.numbers.is_some() {
+        if self.target_width.is_some() {
             // Labels are unused, but a non-finite one still invalidates its row.
             let bad = labels.iter().map(|label| !label.is_finite()).collect();
             return self.reader.read(rows, bad, salt);
@@ -129,23 +130,23 @@ impl Graphs {
     }
 
     /// Returns the network's output for each row, or `None` for an invalid row.
-    fn answers(
+    fn row_outputs(
         &self,
-        core: &Core<Interpreter>,
+        core: &TrainerCore<Interpreter>,
         rows: Rows<'_>,
     ) -> Result<Vec<Option<Vec<f32>>>, TrainerError> {
         let inputs = self.reader.read(rows, vec![false; rows.len()], None);
-        let answers = core.each(&inputs, |network, tape, inputs| {
-            let answer = network.answer(tape, inputs, Vec::new())?;
-            let answer = match (&self.intervals, self.outputs) {
-                (Some(_), _) => answer,
-                (None, 1) => answer.f_sigmoid()?,
-                (None, _) => answer.f_softmax(-1, Kind::Float)?,
+        let answers = core.infer_rows(&inputs, |network, tape, inputs| {
+            let output = network.forward(tape, inputs, Vec::new())?;
+            let output = match (&self.intervals, self.outputs) {
+                (Some(_), _) => output,
+                (None, 1) => output.f_sigmoid()?,
+                (None, _) => output.f_softmax(-1, Kind::Float)?,
             };
-            Ok(crate::tensors::to_f32(&answer)?)
+            Ok(crate::tensors::to_f32(&output)?)
         })?;
         let answers = answers.into_iter().enumerate();
-        Ok(answers.map(|(row, answer)| (!inputs.is_bad(row)).then_some(answer)).collect())
+        Ok(answers.map(|(row, output)| (!inputs.is_bad(row)).then_some(output)).collect())
     }
 }
 
@@ -160,16 +161,16 @@ impl Family for Graphs {
         self.outputs
     }
 
-    fn hides(&self) -> bool {
+    fn inputs_use_parameters(&self) -> bool {
         self.has_dropout
     }
 
     fn inputs(&self, batch: &Batch<'_>, parameters: &[f32]) -> Inputs {
-        let salt = if self.has_dropout { Salt::of(parameters) } else { Salt::fixed() };
-        let inputs = self.told(batch.rows(), batch.labels(), &salt);
-        match (batch.units(), self.one_by_one) {
-            (None, true) => inputs.one_by_one(),
-            _ => inputs.in_units_of(batch),
+        let salt = if self.has_dropout { Salt::from_parameters(parameters) } else { Salt::fixed() };
+        let inputs = self.inputs_with_targets(batch.rows(), batch.labels(), &salt);
+        match (batch.units(), self.separate_passes) {
+            (None, true) => inputs.with_separate_passes(),
+            _ => inputs.with_units_of(batch),
         }
     }
 
@@ -179,25 +180,29 @@ impl Family for Graphs {
             None => (i % self.outputs.max(2)) as f32,
             // Alternate between events and censored records.
             Some(intervals) => {
-                let time = (spread(i) * intervals.last()) as f32;
+                let time = (quasi_random(i) * intervals.last()) as f32;
                 if i.is_multiple_of(2) { time } else { -time }
             }
         };
         let (values, labels) = (self.reader.probe(ROWS), (0..ROWS).map(label));
         let rows = Rows::new(&values, self.reader.width())?;
-        Ok(self.told(rows, &labels.collect::<Vec<f32>>(), &Salt::fixed()))
+        Ok(self.inputs_with_targets(rows, &labels.collect::<Vec<f32>>(), &Salt::fixed()))
     }
 
-    fn predict(&self, core: &Core<Interpreter>, rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
-        if self.numbers.is_some() {
+    fn predict(
+        &self,
+        core: &TrainerCore<Interpreter>,
+        rows: Rows<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        if self.target_width.is_some() {
             return Err(TrainerError::Unsupported { trainer: NAME, what: "predict a label" });
         }
-        let answers = self.answers(core, rows)?.into_iter();
-        let probabilities = answers.flat_map(|answer| match (answer, &self.intervals) {
+        let answers = self.row_outputs(core, rows)?.into_iter();
+        let probabilities = answers.flat_map(|output| match (output, &self.intervals) {
             (None, _) => vec![f32::NAN; self.outputs],
-            (Some(answer), None) => answer,
-            (Some(answer), Some(intervals)) => {
-                let hazards: Vec<f64> = answer.into_iter().map(f64::from).collect();
+            (Some(output), None) => output,
+            (Some(output), Some(intervals)) => {
+                let hazards: Vec<f64> = output.into_iter().map(f64::from).collect();
                 vec![intervals.probability(&hazards) as f32]
             }
         });
@@ -206,35 +211,35 @@ impl Family for Graphs {
 
     fn window_losses(
         &self,
-        core: &Core<Interpreter>,
+        core: &TrainerCore<Interpreter>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        let Some(numbers) = self.numbers else {
+        let Some(target_width) = self.target_width else {
             let what = "compute regression errors";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let inputs = self.reader.read(rows, vec![false; rows.len()], None);
-        let squares = core.each(&inputs, |network, tape, inputs| {
-            let off = network.off_by(tape, network.split(inputs), Vec::new())?;
-            let off = crate::tensors::to_f32(&off)?;
-            Ok(off.into_iter().map(|off| f64::from(off).powi(2)).sum::<f64>())
+        let squares = core.infer_rows(&inputs, |network, tape, inputs| {
+            let residuals = network.residuals(tape, network.split(inputs), Vec::new())?;
+            let residuals = crate::tensors::to_f32(&residuals)?;
+            Ok(residuals.into_iter().map(|residuals| f64::from(residuals).powi(2)).sum::<f64>())
         })?;
         let squares = squares.into_iter().enumerate();
         let losses = squares.map(|(row, squares)| TokenLosses {
             nats: if inputs.is_bad(row) { f64::NAN } else { squares },
-            tokens: numbers as u64,
-            right: 0,
+            tokens: target_width as u64,
+            correct: 0,
         });
         Ok(losses.collect())
     }
 
     fn window_tokens(&self) -> usize {
-        self.numbers.unwrap_or(0)
+        self.target_width.unwrap_or(0)
     }
 
     fn event_losses(
         &self,
-        core: &Core<Interpreter>,
+        core: &TrainerCore<Interpreter>,
         batch: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
         let Some(intervals) = &self.intervals else {
@@ -242,9 +247,10 @@ impl Family for Graphs {
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let mut total = EventLosses::default();
-        for (answer, label) in self.answers(core, batch.rows())?.into_iter().zip(batch.labels()) {
+        for (output, label) in self.row_outputs(core, batch.rows())?.into_iter().zip(batch.labels())
+        {
             let nothing = || vec![f32::NAN; intervals.count()];
-            let hazards = answer.unwrap_or_else(nothing).into_iter().map(f64::from);
+            let hazards = output.unwrap_or_else(nothing).into_iter().map(f64::from);
             intervals.add_loss(&hazards.collect::<Vec<_>>(), *label, &mut total);
         }
         Ok(total)

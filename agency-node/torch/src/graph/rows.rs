@@ -9,31 +9,31 @@ use tributary_data::language::masking::Salt;
 use tributary_job::family::graph::{Graph, GraphInput, InputKind, Step, Target};
 use tributary_training::Rows;
 
-use crate::inputs::{Inputs, spread};
+use crate::inputs::{Inputs, quasi_random};
 
 /// The layout of a row.
 #[derive(Debug)]
-pub(super) struct Reader {
+pub(super) struct RowReader {
     /// Number of values in each input.
     widths: Vec<usize>,
     /// Number of trailing values that are targets and not inputs.
-    learned: usize,
+    target_width: usize,
     /// The type of each value of a row.
-    values: Vec<Numbers>,
+    values: Vec<ValueKind>,
 }
 
 /// The type of a value in a row.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Numbers {
+enum ValueKind {
     /// A real number.
     Real,
     /// A token index below the given vocabulary size.
     Token(u32),
     /// An index into an embedding table of the given size, scaled to `[0, 1]`.
-    Row(u32),
+    Index(u32),
 }
 
-impl Reader {
+impl RowReader {
     /// Creates a reader for rows of `width` values.
     pub(super) fn new(graph: &Graph, width: usize) -> Self {
         let tokens = smallest_table(graph);
@@ -41,24 +41,24 @@ impl Reader {
         let widths: Vec<usize> = graph.inputs.iter().map(numbers).collect();
         let values = graph.inputs.iter().zip(&widths).flat_map(|(input, width)| {
             let numbers = match input.kind {
-                InputKind::Number => Numbers::Real,
-                InputKind::Token => Numbers::Token(tokens),
-                InputKind::Index => Numbers::Row(input.count.unwrap_or(0)),
+                InputKind::Number => ValueKind::Real,
+                InputKind::Token => ValueKind::Token(tokens),
+                InputKind::Index => ValueKind::Index(input.count.unwrap_or(0)),
             };
             std::iter::repeat_n(numbers, *width)
         });
-        let mut values: Vec<Numbers> = values.collect();
-        let learned = match graph.target {
+        let mut values: Vec<ValueKind> = values.collect();
+        let target_width = match graph.target {
             Some(Target::Features) => width.saturating_sub(values.len()),
             Some(Target::Inputs) | None => 0,
         };
-        values.extend(std::iter::repeat_n(Numbers::Real, learned));
-        Self { values, widths, learned }
+        values.extend(std::iter::repeat_n(ValueKind::Real, target_width));
+        Self { values, widths, target_width }
     }
 
     /// Number of target values per row.
-    pub(super) fn learned(&self) -> usize {
-        self.learned
+    pub(super) fn target_width(&self) -> usize {
+        self.target_width
     }
 
     /// Values of a row.
@@ -71,51 +71,51 @@ impl Reader {
     pub(super) fn read(&self, rows: Rows<'_>, mut bad: Vec<bool>, salt: Option<&Salt>) -> Inputs {
         let mut columns: Vec<Vec<f32>> =
             self.widths.iter().map(|width| Vec::with_capacity(rows.len() * width)).collect();
-        let mut told = Vec::with_capacity(rows.len() * self.learned);
-        let (mut words, nothing) = (Vec::new(), vec![0.0; self.width()]);
+        let mut targets = Vec::with_capacity(rows.len() * self.target_width);
+        let (mut seeds, zeros) = (Vec::new(), vec![0.0; self.width()]);
         for (row, bad) in rows.values().chunks_exact(rows.width()).zip(&mut bad) {
             let read = self.values.iter().zip(row).map(|(numbers, value)| numbers.read(*value));
             let read = read.collect::<Option<Vec<f32>>>().filter(|_| !*bad);
             *bad = read.is_none();
-            let mut rest = read.as_deref().unwrap_or(&nothing);
+            let mut rest = read.as_deref().unwrap_or(&zeros);
             for (column, width) in columns.iter_mut().zip(&self.widths) {
                 let (own, after) = rest.split_at(*width);
                 column.extend_from_slice(own);
                 rest = after;
             }
-            told.extend_from_slice(rest);
+            targets.extend_from_slice(rest);
             if let Some(salt) = salt {
-                words.extend(Dropout::of(row, salt).words());
+                seeds.extend(Dropout::from_row(row, salt).words());
             }
         }
         let inputs = columns.into_iter().zip(&self.widths);
         let inputs =
-            inputs.fold(Inputs::new(bad), |all, (column, width)| all.with_real(column, *width));
+            inputs.fold(Inputs::new(bad), |all, (column, width)| all.with_floats(column, *width));
         let inputs = match salt {
-            Some(_) => inputs.with_whole(words, 4, 0),
+            Some(_) => inputs.with_integers(seeds, 4, 0),
             None => inputs,
         };
-        match self.learned {
+        match self.target_width {
             0 => inputs,
-            learned => inputs.with_real(told, learned),
+            target_width => inputs.with_floats(targets, target_width),
         }
     }
 
     /// Returns distinct rows for the independence probe.
     pub(super) fn probe(&self, rows: usize) -> Vec<f32> {
         let values = self.values.iter().cycle().take(rows * self.width());
-        values.enumerate().map(|(i, numbers)| numbers.made_up(spread(i))).collect()
+        values.enumerate().map(|(i, numbers)| numbers.synthetic_value(quasi_random(i))).collect()
     }
 }
 
-impl Numbers {
+impl ValueKind {
     /// Converts a stored value to a network input, or returns `None` if it is invalid.
     fn read(self, value: f32) -> Option<f32> {
         let (number, rows) = match self {
             Self::Real => return value.is_finite().then_some(value),
             // Pad with 0, as PyTorch's `pad_sequence` does.
             Self::Token(rows) => (if value == PADDING { 0.0 } else { value }, rows),
-            Self::Row(rows) => {
+            Self::Index(rows) => {
                 let exact = f64::from(value) * f64::from(rows.saturating_sub(1));
                 let number = exact.round();
                 // Tolerate the rounding error from scaling the feature to `[0, 1]`.
@@ -127,12 +127,12 @@ impl Numbers {
     }
 
     /// Maps a number in `[0, 1)` to a valid stored value.
-    fn made_up(self, share: f64) -> f32 {
+    fn synthetic_value(self, share: f64) -> f32 {
         let row = |rows: u32| (share * f64::from(rows)).floor();
         match self {
             Self::Real => (share * 2.0 - 1.0) as f32,
             Self::Token(rows) => row(rows) as f32,
-            Self::Row(rows) => (row(rows) / f64::from(rows.saturating_sub(1).max(1))) as f32,
+            Self::Index(rows) => (row(rows) / f64::from(rows.saturating_sub(1).max(1))) as f32,
         }
     }
 }
@@ -143,8 +143,7 @@ fn smallest_table(graph: &Graph) -> u32 {
         Step::Embedding(step) => Some(&step.weight),
         _ => None,
     });
-    let rows = |name: &String| {
-        graph.shapes_of_tensors().find(|(other, _)| other == name)?.1.first().copied()
-    };
+    let rows =
+        |name: &String| graph.tensor_shapes().find(|(other, _)| other == name)?.1.first().copied();
     tables.filter_map(rows).min().unwrap_or(0)
 }

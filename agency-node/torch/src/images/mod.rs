@@ -9,9 +9,9 @@ use tributary_training::{Batch, Rows, TrainerError};
 
 use crate::inputs::Inputs;
 use crate::private::convolutional::{Convolutional, ConvolutionalOptions};
-use crate::unit_sums::{Core, Shape};
+use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{compute, failed};
+use crate::{backend_error, compute};
 
 /// Trains convolutional networks.
 pub type ImageTrainer = UnitTrainer<Images>;
@@ -34,22 +34,23 @@ impl ImageTrainer {
             let expected = usize::try_from(image.values()).unwrap_or(usize::MAX);
             return Err(TrainerError::FeatureWidth { expected, found: inputs });
         }
-        let blocks = model.shape().map_err(failed)?;
+        let blocks = model.shape().map_err(backend_error)?;
         let options = ConvolutionalOptions {
             image: [image.height, image.width, image.channels].map(i64::from),
             kernel: i64::from(model.kernel),
             pool: i64::from(model.pool),
             outputs: outputs as i64,
         };
-        let mut parameters = compute::parameters();
-        let network = Convolutional::new(&mut parameters, &blocks, options).map_err(failed)?;
-        let shape = Shape {
+        let mut parameters = compute::empty_parameters();
+        let network =
+            Convolutional::new(&mut parameters, &blocks, options).map_err(backend_error)?;
+        let shape = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
             positions: 0,
         };
         let layout = model.layout(inputs, outputs);
-        let core = Core::new(network, parameters, shape, &layout)?;
+        let core = TrainerCore::new(network, parameters, shape, &layout)?;
         Ok(Self { core, family: Images { width: inputs, outputs } })
     }
 }
@@ -66,7 +67,7 @@ impl Family for Images {
     }
 
     fn inputs(&self, batch: &Batch<'_>, _: &[f32]) -> Inputs {
-        pixels::of(batch.rows(), batch.labels(), self.outputs).in_units_of(batch)
+        pixels::make_inputs(batch.rows(), batch.labels(), self.outputs).with_units_of(batch)
     }
 
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
@@ -75,12 +76,12 @@ impl Family for Images {
 
     fn predict(
         &self,
-        core: &Core<Convolutional>,
+        core: &TrainerCore<Convolutional>,
         rows: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         let inputs = Inputs::new(vec![false; rows.len()]);
-        let inputs = inputs.with_real(rows.values().to_vec(), self.width);
-        let probabilities = core.each(&inputs, |network, tape, inputs| {
+        let inputs = inputs.with_floats(rows.values().to_vec(), self.width);
+        let probabilities = core.infer_rows(&inputs, |network, tape, inputs| {
             let logits = network.logits(tape, &inputs[0])?;
             let probabilities = match self.outputs {
                 1 => logits.f_sigmoid()?,

@@ -6,10 +6,10 @@
 use tributary_training::Rows;
 use tributary_training::numerics::softmax;
 
-use crate::inputs::{IGNORED, Inputs, spread};
+use crate::inputs::{IGNORED, Inputs, quasi_random};
 
 /// Converts pixels `[rows, width]` and class labels to network inputs.
-pub(super) fn of(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inputs {
+pub(super) fn make_inputs(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inputs {
     let mut values = rows.values().to_vec();
     let (mut classes, mut bad) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
     for (row, label) in values.chunks_exact_mut(rows.width()).zip(labels) {
@@ -22,15 +22,15 @@ pub(super) fn of(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inputs {
         bad.push(class.is_none());
         classes.push(class.map_or(IGNORED, |class| class as i64));
     }
-    Inputs::new(bad).with_real(values, rows.width()).with_labels(classes)
+    Inputs::new(bad).with_floats(values, rows.width()).with_labels(classes)
 }
 
 /// Returns a few distinct images for the independence probe.
 pub(super) fn probe_inputs(width: usize, outputs: usize) -> Inputs {
     const ROWS: usize = 7;
-    let values = (0..ROWS * width).map(|i| (spread(i) * 2.0 - 1.0) as f32).collect();
+    let values = (0..ROWS * width).map(|i| (quasi_random(i) * 2.0 - 1.0) as f32).collect();
     let labels = (0..ROWS).map(|i| (i % outputs.max(2)) as i64).collect();
-    Inputs::new(vec![false; ROWS]).with_real(values, width).with_labels(labels)
+    Inputs::new(vec![false; ROWS]).with_floats(values, width).with_labels(labels)
 }
 
 #[cfg(test)]
@@ -44,13 +44,13 @@ mod tests {
         let values = values.concat();
         let labels = [2.0, 0.0, 1.0, 3.0, 0.5];
         let rows = Rows::new(&values, 2).unwrap();
-        let pixels = of(rows, &labels, 3);
+        let pixels = make_inputs(rows, &labels, 3);
         let bad: Vec<_> = (0..6).map(|row| pixels.is_bad(row)).collect();
         assert_eq!(bad, [false, true, true, true, true, true]);
         let tensors = pixels.tensors(0, 2, 3, Device::Cpu).unwrap();
         let all = Vec::<f32>::try_from(tensors[0].flatten(0, -1)).unwrap();
         assert_eq!(all, [0.5, 1.0, 0.0, 0.0, 0.0, 0.0]);
         assert_eq!(Vec::<i64>::try_from(&tensors[1]).unwrap(), [2, -100, -100]);
-        assert!(of(rows, &labels, 1).is_bad(0), "of a binary model 2 is not a class");
+        assert!(make_inputs(rows, &labels, 1).is_bad(0), "of a binary model 2 is not a class");
     }
 }

@@ -21,7 +21,7 @@ fn conforms() {
     .map(|(model, inputs, outputs)| (ModelSpec::Cnn(model), inputs, outputs));
     // `cargo xtask test --all` runs the remaining models.
     let count = if std::env::var_os("TRIBUTARY_ALL").is_some() { models.len() } else { 1 };
-    conformance::suite_of_two_ways(
+    conformance::suite_with_separate_unit_path(
         &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &Assets::none()).unwrap(),
         &models[..count],
     );

@@ -14,14 +14,14 @@ use tributary_training::{Batch, Rows, TrainerError};
 
 use super::frozen_blocks::EncoderClassifier;
 use super::{checkpoint, texts};
-use crate::compute::{self, Chosen};
+use crate::compute::{self, ComputeSettings};
 use crate::inputs::Inputs;
 use crate::private::encoder::{Encoder, EncoderBlock, EncoderOptions};
 use crate::private::nn::Linear;
 use crate::private::{Parameters, PrivateError, Tape};
-use crate::unit_sums::{Core, Shape};
+use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{NAME, failed, shared_base};
+use crate::{NAME, backend_error, shared_base};
 
 /// PEFT's prefix for the base model's tensor names.
 const PREFIX: &str = "base_model.model";
@@ -55,31 +55,35 @@ impl ClassifierTrainer {
             let what = "train as a classifier of texts";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         }
-        let mut parameters = compute::parameters();
+        let mut parameters = compute::empty_parameters();
         let (options, base) = (options(model), &model.base);
-        let (encoder, head, below) = match (base, &model.lora) {
+        let (encoder, head, frozen_blocks) = match (base, &model.lora) {
             (Some(base), Some(lora)) => {
-                let path = assets.find("base model", base).map_err(failed)?;
-                let encoder = adapters((base, &path), lora, &mut parameters, options);
-                let below = lora.blocks(options.layers as u32).start as usize;
-                (encoder, format!("{PREFIX}.classifier"), below)
+                let path = assets.find("base model", base).map_err(backend_error)?;
+                let encoder = load_adapted_encoder((base, &path), lora, &mut parameters, options);
+                let frozen_blocks = lora.blocks(options.layers as u32).start as usize;
+                (encoder, format!("{PREFIX}.classifier"), frozen_blocks)
             }
-            _ => (Encoder::named(&mut parameters, "bert.", options), "classifier".to_owned(), 0),
+            _ => (
+                Encoder::with_prefix(&mut parameters, "bert.", options),
+                "classifier".to_owned(),
+                0,
+            ),
         };
-        let encoder = encoder.map_err(failed)?;
-        let read = if model.pairs { 1 } else { options.width };
-        let head = Linear::new(&mut parameters, &head, read, outputs as i64, true);
-        let head = head.map_err(failed)?;
-        let Chosen { device, products, .. } = compute::chosen();
-        let made = format!("{base:?} {options:?} {device:?} {products:?}");
-        let network = EncoderClassifier::new(encoder, head, &made, below);
-        let shape = Shape {
+        let encoder = encoder.map_err(backend_error)?;
+        let head_inputs = if model.pairs { 1 } else { options.width };
+        let head = Linear::new(&mut parameters, &head, head_inputs, outputs as i64, true);
+        let head = head.map_err(backend_error)?;
+        let ComputeSettings { device, products, .. } = compute::settings();
+        let cache_name = format!("{base:?} {options:?} {device:?} {products:?}");
+        let network = EncoderClassifier::new(encoder, head, &cache_name, frozen_blocks);
+        let shape = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
             positions: inputs,
         };
         let layout = model.layout(inputs, outputs);
-        let core = Core::new(network, parameters, shape, &layout)?;
+        let core = TrainerCore::new(network, parameters, shape, &layout)?;
         let tokens = options.tokens as usize;
         Ok(Self {
             core,
@@ -91,9 +95,14 @@ impl ClassifierTrainer {
     ///
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
-    pub fn means(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
-        self.begin(parameters, rows)?;
-        self.family.read(&self.core, rows, |network, tape, texts| network.mean(tape, &texts[0]))
+    pub fn mean_embeddings(
+        &mut self,
+        parameters: &[f32],
+        rows: Rows<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        self.prepare_call(parameters, rows)?;
+        self.family
+            .infer_texts(&self.core, rows, |network, tape, texts| network.mean(tape, &texts[0]))
     }
 
     /// Returns the head's logits, `[rows, outputs]`.
@@ -101,29 +110,29 @@ impl ClassifierTrainer {
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
     pub fn logits(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
-        self.begin(parameters, rows)?;
-        self.family.read(&self.core, rows, EncoderClassifier::logits)
+        self.prepare_call(parameters, rows)?;
+        self.family.infer_texts(&self.core, rows, EncoderClassifier::logits)
     }
 }
 
 impl Classifiers {
     fn texts(&self, rows: Rows<'_>, labels: Option<&[f32]>) -> Inputs {
         match self.pairs {
-            true => texts::pairs(rows, labels, self.tokens),
-            false => texts::of(rows, labels, self.tokens, self.outputs),
+            true => texts::make_pair_inputs(rows, labels, self.tokens),
+            false => texts::make_inputs(rows, labels, self.tokens, self.outputs),
         }
     }
 
     /// Applies `pass` to each text and concatenates the results.
-    fn read(
+    fn infer_texts(
         &self,
-        core: &Core<EncoderClassifier>,
+        core: &TrainerCore<EncoderClassifier>,
         rows: Rows<'_>,
         pass: impl Fn(&EncoderClassifier, &mut Tape<'_>, &[Tensor]) -> Result<Tensor, PrivateError>
         + Sync,
     ) -> Result<Vec<f32>, TrainerError> {
         let texts = self.texts(rows, None);
-        let values = core.each(&texts, |network, tape, inputs| {
+        let values = core.infer_rows(&texts, |network, tape, inputs| {
             Ok(crate::tensors::to_f32(&pass(network, tape, inputs)?)?)
         })?;
         Ok(values.concat())
@@ -142,7 +151,7 @@ impl Family for Classifiers {
     }
 
     fn inputs(&self, batch: &Batch<'_>, _: &[f32]) -> Inputs {
-        self.texts(batch.rows(), Some(batch.labels())).in_units_of(batch)
+        self.texts(batch.rows(), Some(batch.labels())).with_units_of(batch)
     }
 
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
@@ -151,10 +160,10 @@ impl Family for Classifiers {
 
     fn predict(
         &self,
-        core: &Core<EncoderClassifier>,
+        core: &TrainerCore<EncoderClassifier>,
         rows: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
-        let mut logits = self.read(core, rows, EncoderClassifier::logits)?;
+        let mut logits = self.infer_texts(core, rows, EncoderClassifier::logits)?;
         match self.outputs {
             1 => logits.iter_mut().for_each(|v| *v = 1.0 / (1.0 + (-*v).exp())),
             outputs => logits.chunks_exact_mut(outputs).for_each(softmax::softmax),
@@ -164,7 +173,7 @@ impl Family for Classifiers {
 }
 
 /// The frozen encoder of this hash and file, with adapters.
-fn adapters(
+fn load_adapted_encoder(
     (base, path): (&str, &Path),
     lora: &LoraSpec,
     parameters: &mut Parameters,
@@ -173,13 +182,13 @@ fn adapters(
     let (mut encoder, kind) = (Encoder::new(parameters, options)?, options.kind);
     shared_base::load(base, parameters, |parameters| checkpoint::load(path, kind, parameters))?;
     parameters.freeze_all();
-    let below = lora.blocks(options.layers as u32).start as usize;
-    for (i, block) in encoder.blocks.iter_mut().enumerate().skip(below) {
+    let frozen_blocks = lora.blocks(options.layers as u32).start as usize;
+    for (i, block) in encoder.blocks.iter_mut().enumerate().skip(frozen_blocks) {
         for target in &lora.targets {
-            let (map, ..) = target.map(0, 0);
+            let (map, ..) = target.linear_layer(0, 0);
             let name = format!("{PREFIX}.{}", kind.name(&format!("encoder.layer.{i}.{map}")));
             let rank = i64::from(lora.rank);
-            adapted(block, *target).adapt(parameters, &name, rank, lora.alpha)?;
+            target_layer(block, *target).adapt(parameters, &name, rank, lora.alpha)?;
         }
     }
     Ok(encoder)
@@ -198,7 +207,7 @@ pub(super) fn options(model: &family::Encoder) -> EncoderOptions {
     }
 }
 
-fn adapted(block: &mut EncoderBlock, target: LoraTarget) -> &mut Linear {
+fn target_layer(block: &mut EncoderBlock, target: LoraTarget) -> &mut Linear {
     match target {
         LoraTarget::Query => &mut block.attention.query,
         LoraTarget::Key => &mut block.attention.key,

@@ -9,7 +9,7 @@ use tch::Kind;
 use tributary_data::assets::file_sha256;
 use tributary_data::{Assets, Dataset, PADDING};
 use tributary_job::Normalisation;
-use tributary_job::evaluation::{Bins, Quality, Source};
+use tributary_job::evaluation::{Bins, Quality, SumProperties};
 use tributary_job::family::{self, EncoderKind, Family as _, LoraSpec, LoraTarget};
 use tributary_job::spec::{DataSpec, LabelSpec, TextSpec, TokenizerSpec};
 use tributary_training::reference::text_trainer;
@@ -198,7 +198,7 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     let assets = Assets::new(folder.path());
     let mut trainer = ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap();
     let parameters = model.layout(CONTEXT, 1).initial_parameters(2);
-    crate::kept::tests::check_fill(&mut trainer, &parameters, &rows(4), CONTEXT);
+    crate::frozen_cache::tests::check_fill(&mut trainer, &parameters, &rows(4), CONTEXT);
 }
 
 /// An evaluation round's sum gives the same metrics as a direct evaluation.
@@ -242,8 +242,11 @@ fn an_evaluation_counts_texts_as_it_counts_rows_of_a_table() {
         false,
     )
     .unwrap();
-    let found =
-        Quality::of(&sum, &Source { bins: Bins::Probability, sigma: 0.0, weight: 1.0 }).unwrap();
+    let found = Quality::from_sum(
+        &sum,
+        &SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 },
+    )
+    .unwrap();
     let direct = evaluate(&mut trainer, &parameters, &data, &held, &norm).unwrap();
     assert!((found.records - held.len() as f64).abs() < 1e-6);
     assert!((found.accuracy.unwrap() - direct.accuracy.unwrap()).abs() < 1e-6);
@@ -407,7 +410,7 @@ fn both_trainers_of_adapters_compute_the_same() {
         {
             let found = ours.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
             let wanted = other.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
-            assert_eq!((found.non_finite, found.within), (wanted.non_finite, wanted.within));
+            assert_eq!((found.non_finite, found.unclipped), (wanted.non_finite, wanted.unclipped));
             near(&found.sum, &wanted.sum);
             let mut alone =
                 text_trainer(&model, CONTEXT, outputs, &assets, NonZeroUsize::MIN).unwrap();

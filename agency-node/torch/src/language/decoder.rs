@@ -4,18 +4,18 @@ use std::marker::PhantomData;
 
 use tch::Tensor;
 use tributary_job::family::{self, Family as _, NormKind};
-use tributary_training::trainer::WINDOWS_AT_ONCE;
+use tributary_training::trainer::WINDOW_BATCH_SIZE;
 use tributary_training::{Batch, Rows, TokenLosses, TrainerError};
 
 use super::{token_losses, windows};
+use crate::frozen_cache::FrozenCache;
 use crate::inputs::Inputs;
-use crate::kept::Kept;
 use crate::private::models::{Decoder, decoder};
 use crate::private::nn::{AttentionOptions, BlockOptions, cross_entropy};
-use crate::private::{Network, PrivateError, Tape, exactly};
-use crate::unit_sums::{Core, Shape};
+use crate::private::{Network, PrivateError, Tape, expect_inputs};
+use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{compute, failed};
+use crate::{backend_error, compute};
 
 /// Trains decoders.
 pub type LanguageTrainer = UnitTrainer<Decoders<Decoder>>;
@@ -39,7 +39,7 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
-    fn answers(
+    fn logits_with_targets(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
@@ -60,14 +60,14 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
     ) -> Result<Vec<TokenLosses>, PrivateError> {
         let rows = tokens.f_split(1, 0)?.into_iter().zip(targets.f_split(1, 0)?);
         let one = |(tokens, targets): (Tensor, Tensor)| {
-            let (logits, targets) = self.answers(tape, &tokens, &targets)?;
+            let (logits, targets) = self.logits_with_targets(tape, &tokens, &targets)?;
             token_losses(&logits, &targets)
         };
         rows.map(one).collect()
     }
 
     /// As [`Network::cache`].
-    fn cache(&self) -> Option<&Kept> {
+    fn cache(&self) -> Option<&FrozenCache> {
         None
     }
 }
@@ -99,19 +99,19 @@ impl<N> Decoders<N> {
 /// A decoder whose loss is divided by the context's length, so that neither learning rates nor clip
 /// norms depend on it.
 #[derive(Debug)]
-pub struct Scaled<N> {
+pub struct LengthNormalised<N> {
     pub(super) network: N,
     pub(super) context: f64,
 }
 
-impl<N: CausalNetwork> Network for Scaled<N> {
-    fn cache(&self) -> Option<&Kept> {
+impl<N: CausalNetwork> Network for LengthNormalised<N> {
+    fn cache(&self) -> Option<&FrozenCache> {
         self.network.cache()
     }
 
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [tokens, targets] = exactly(inputs)?;
-        let (logits, targets) = self.network.answers(tape, tokens, targets)?;
+        let [tokens, targets] = expect_inputs(inputs)?;
+        let (logits, targets) = self.network.logits_with_targets(tape, tokens, targets)?;
         Ok(cross_entropy(&logits, &targets)?.f_div_scalar(self.context)?)
     }
 }
@@ -141,18 +141,18 @@ impl LanguageTrainer {
             rms: model.norm == NormKind::Rms,
             eps: NormKind::EPSILON,
         };
-        let mut parameters = compute::parameters();
+        let mut parameters = compute::empty_parameters();
         let network = decoder(&mut parameters, outputs as i64, model.layers as usize, options);
-        let network = network.map_err(failed)?;
+        let network = network.map_err(backend_error)?;
         let context = inputs.saturating_sub(1).max(1);
-        let network = Scaled { network, context: context as f64 };
-        let shape = Shape {
+        let network = LengthNormalised { network, context: context as f64 };
+        let shape = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
             positions: context,
         };
         let layout = model.layout(inputs, outputs);
-        let core = Core::new(network, parameters, shape, &layout)?;
+        let core = TrainerCore::new(network, parameters, shape, &layout)?;
         Ok(Self { core, family: Decoders::new(context, outputs) })
     }
 }
@@ -163,9 +163,9 @@ impl<N: CausalNetwork> UnitTrainer<Decoders<N>> {
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
     pub fn logits(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
-        self.begin(parameters, rows)?;
-        let windows = windows::of(rows, self.family.tokens);
-        let logits = self.core.each(&windows, |network, tape, inputs| {
+        self.prepare_call(parameters, rows)?;
+        let windows = windows::make_inputs(rows, self.family.tokens);
+        let logits = self.core.infer_rows(&windows, |network, tape, inputs| {
             Ok(crate::tensors::to_f32(&network.network.logits(tape, &inputs[0])?)?)
         })?;
         Ok(logits.concat())
@@ -173,7 +173,7 @@ impl<N: CausalNetwork> UnitTrainer<Decoders<N>> {
 }
 
 impl<N: CausalNetwork> Family for Decoders<N> {
-    type Network = Scaled<N>;
+    type Network = LengthNormalised<N>;
 
     fn width(&self) -> usize {
         self.context + 1
@@ -184,7 +184,7 @@ impl<N: CausalNetwork> Family for Decoders<N> {
     }
 
     fn inputs(&self, batch: &Batch<'_>, _: &[f32]) -> Inputs {
-        windows::of(batch.rows(), self.tokens).in_units_of(batch)
+        windows::make_inputs(batch.rows(), self.tokens).with_units_of(batch)
     }
 
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
@@ -193,24 +193,24 @@ impl<N: CausalNetwork> Family for Decoders<N> {
 
     fn window_losses(
         &self,
-        core: &Core<Scaled<N>>,
+        core: &TrainerCore<LengthNormalised<N>>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        core.each(&windows::of(rows, self.tokens), |network, tape, inputs| {
-            let [tokens, targets] = exactly(inputs)?;
-            let (logits, targets) = network.network.answers(tape, tokens, targets)?;
+        core.infer_rows(&windows::make_inputs(rows, self.tokens), |network, tape, inputs| {
+            let [tokens, targets] = expect_inputs(inputs)?;
+            let (logits, targets) = network.network.logits_with_targets(tape, tokens, targets)?;
             token_losses(&logits, &targets)
         })
     }
 
     fn batched_window_losses(
         &self,
-        core: &Core<Scaled<N>>,
+        core: &TrainerCore<LengthNormalised<N>>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        let windows = windows::of(rows, self.tokens);
-        let groups = core.in_groups(&windows, WINDOWS_AT_ONCE, |network, tape, inputs| {
-            let [tokens, targets] = exactly(inputs)?;
+        let windows = windows::make_inputs(rows, self.tokens);
+        let groups = core.infer_groups(&windows, WINDOW_BATCH_SIZE, |network, tape, inputs| {
+            let [tokens, targets] = expect_inputs(inputs)?;
             network.network.batched_losses(tape, tokens, targets)
         })?;
         Ok(groups.into_iter().flatten().collect())
@@ -218,17 +218,19 @@ impl<N: CausalNetwork> Family for Decoders<N> {
 
     fn next_logits(
         &self,
-        core: &Core<Scaled<N>>,
+        core: &TrainerCore<LengthNormalised<N>>,
         texts: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         let known = |token: &f32| *token >= 0.0 && (*token as usize) < self.tokens;
         if !texts.values().iter().all(known) || texts.width() > self.context {
-            return Err(failed("a text has tokens outside the vocabulary or is longer than the context"));
+            return Err(backend_error(
+                "a text has tokens outside the vocabulary or is longer than the context",
+            ));
         }
-        let read: Vec<i64> = texts.values().iter().map(|token| *token as i64).collect();
-        core.read(|network, tape, device| {
+        let token_ids: Vec<i64> = texts.values().iter().map(|token| *token as i64).collect();
+        core.infer(|network, tape, device| {
             let shape = [texts.len() as i64, texts.width() as i64];
-            let tokens = Tensor::f_from_slice(&read)?.f_view(shape)?;
+            let tokens = Tensor::f_from_slice(&token_ids)?.f_view(shape)?;
             let logits = network.network.next(tape, &tokens.f_to(device)?)?;
             Ok(crate::tensors::to_f32(&logits)?)
         })

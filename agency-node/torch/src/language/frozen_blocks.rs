@@ -5,7 +5,7 @@
 
 use tch::{Tensor, no_grad};
 
-use crate::kept::Kept;
+use crate::frozen_cache::FrozenCache;
 use crate::private::encoder::Encoder;
 use crate::private::nn::{Linear, label_loss};
 use crate::private::{Network, Parameters, PrivateError, Tape};
@@ -17,14 +17,14 @@ pub struct EncoderClassifier {
     encoder: Encoder,
     head: Linear,
     block: usize,
-    kept: Kept,
+    cache: FrozenCache,
 }
 
 impl EncoderClassifier {
     /// `base` names everything that the frozen blocks depend on.
     pub(super) fn new(encoder: Encoder, head: Linear, base: &str, block: usize) -> Self {
-        let kept = Kept::of(format!("{base} {block}"));
-        Self { encoder, head, block, kept }
+        let cache = FrozenCache::shared(format!("{base} {block}"));
+        Self { encoder, head, block, cache }
     }
 
     /// The mean of the encoder's outputs over each text's tokens, `[B, width]`.
@@ -34,8 +34,8 @@ impl EncoderClassifier {
         tokens: &Tensor,
     ) -> Result<Tensor, PrivateError> {
         let value = match self.block {
-            0 => self.encoder.enter(tape, tokens, 0)?,
-            _ => self.entering(tape.parameters(), tokens)?,
+            0 => self.encoder.forward_until(tape, tokens, 0)?,
+            _ => self.frozen_outputs(tape.parameters(), tokens)?,
         };
         self.encoder.mean_from(tape, value, tokens, self.block)
     }
@@ -58,13 +58,17 @@ impl EncoderClassifier {
     }
 
     /// Returns the input of the first block with adapters, `[B, T, width]`, padded with zeros.
-    fn entering(&self, parameters: &Parameters, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    fn frozen_outputs(
+        &self,
+        parameters: &Parameters,
+        tokens: &Tensor,
+    ) -> Result<Tensor, PrivateError> {
         let positions = tokens.size().last().copied().unwrap_or(0);
         let all = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
         let mut texts = Vec::new();
         for row in all.chunks_exact(positions.max(1) as usize) {
             let length = row.iter().take_while(|token| **token >= 0).count();
-            let value = self.text(parameters, &row[..length])?;
+            let value = self.frozen_output(parameters, &row[..length])?;
             let missing = positions - length as i64;
             texts.push(value.f_constant_pad_nd([0, 0, 0, missing])?);
         }
@@ -72,15 +76,20 @@ impl EncoderClassifier {
     }
 
     /// Returns the frozen blocks' output for one text, `[length, width]`.
-    fn text(&self, parameters: &Parameters, tokens: &[i64]) -> Result<Tensor, PrivateError> {
+    fn frozen_output(
+        &self,
+        parameters: &Parameters,
+        tokens: &[i64],
+    ) -> Result<Tensor, PrivateError> {
         if tokens.is_empty() {
             let options = (parameters.kind(), parameters.device());
             return Ok(Tensor::f_zeros([0, self.encoder.width()], options)?);
         }
         let record: Vec<f32> = tokens.iter().map(|token| *token as f32).collect();
-        let made = self.kept.or_make(&record, || {
+        let made = self.cache.fetch_or_compute(&record, || {
             let row = Tensor::f_from_slice(tokens)?.f_unsqueeze(0)?.f_to(parameters.device())?;
-            let read = || self.encoder.enter(&mut Tape::plain(parameters), &row, self.block);
+            let read =
+                || self.encoder.forward_until(&mut Tape::plain(parameters), &row, self.block);
             Ok(vec![no_grad(read)?.f_squeeze_dim(0)?])
         })?;
         made.into_iter()
@@ -90,8 +99,8 @@ impl EncoderClassifier {
 }
 
 impl Network for EncoderClassifier {
-    fn cache(&self) -> Option<&Kept> {
-        (self.block > 0).then_some(&self.kept)
+    fn cache(&self) -> Option<&FrozenCache> {
+        (self.block > 0).then_some(&self.cache)
     }
 
     /// Inputs are tokens `[B, T]`, those of another text where two are compared, and labels `[B]`

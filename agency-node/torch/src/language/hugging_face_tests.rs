@@ -100,7 +100,7 @@ fn texts() -> Vec<f32> {
 }
 
 /// Loads the adapters in `folder` with PEFT, and returns its comparison with `logits`.
-fn told_by_peft(python: &Path, folder: &Path, logits: &[f32]) -> Value {
+fn compare_with_peft(python: &Path, folder: &Path, logits: &[f32]) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/python/load_adapters.py");
     let tokens: Vec<Vec<i64>> =
         texts().chunks(CONTEXT).map(|row| row.iter().map(|v| *v as i64).collect()).collect();
@@ -138,7 +138,7 @@ fn adapters_on_encoders_of_every_kind_say_the_same_in_peft() {
         let (texts, assets) = (texts(), Assets::new(&base));
         let rows = Rows::new(&texts, CONTEXT).unwrap();
         let mut trainer = ClassifierTrainer::new(&model, CONTEXT, CLASSES, &assets).unwrap();
-        told_by_peft(&python, &own, &trainer.logits(&parameters, rows).unwrap());
+        compare_with_peft(&python, &own, &trainer.logits(&parameters, rows).unwrap());
         let mut plain = text_trainer(&model, CONTEXT, CLASSES, &assets, NonZeroUsize::MIN).unwrap();
         let said = [&mut trainer as &mut dyn Trainer, plain.as_mut()]
             .map(|trainer| trainer.predict(&parameters, rows).unwrap());
@@ -166,7 +166,7 @@ fn released_adapters_say_the_same_in_peft() {
         let mut trainer =
             ClassifierTrainer::new(&model, CONTEXT, CLASSES, &Assets::new(&base)).unwrap();
         let logits = trainer.logits(&parameters, Rows::new(&texts, CONTEXT).unwrap()).unwrap();
-        let told = told_by_peft(&python, folder.path(), &logits);
+        let told = compare_with_peft(&python, folder.path(), &logits);
         let head = CLASSES * (24 + 1);
         assert_eq!(told["adapters"].as_u64().unwrap(), (parameters.len() - head) as u64);
     }

@@ -11,11 +11,11 @@ use super::classifier::options;
 use super::masking::Masking;
 use super::token_losses;
 use crate::inputs::Inputs;
-use crate::private::exactly;
+use crate::private::expect_inputs;
 use crate::private::masked::MaskedEncoder;
-use crate::unit_sums::{Core, Shape};
+use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
-use crate::{NAME, compute, failed};
+use crate::{NAME, backend_error, compute};
 
 /// Trains masked language models.
 pub type MaskedTrainer = UnitTrainer<MaskedLanguageModels>;
@@ -39,18 +39,18 @@ impl MaskedTrainer {
         let context = inputs.saturating_sub(1).max(1);
         let vocabulary = options.tokens as usize;
         let masking = Masking { vocabulary, share, context };
-        let mut parameters = compute::parameters();
-        let network = MaskedEncoder::new(&mut parameters, options).map_err(failed)?;
-        let shape = Shape {
+        let mut parameters = compute::empty_parameters();
+        let network = MaskedEncoder::new(&mut parameters, options).map_err(backend_error)?;
+        let shape = BatchingSpec {
             name: format!("{model:?} {inputs}"),
             microbatch: model.microbatch,
             positions: common_divisor(
                 context * options.hidden as usize,
-                masking.most() * options.width as usize,
+                masking.max_masked() * options.width as usize,
             ),
         };
         let layout = model.layout(inputs, vocabulary);
-        let core = Core::new(network, parameters, shape, &layout)?;
+        let core = TrainerCore::new(network, parameters, shape, &layout)?;
         Ok(Self { core, family: MaskedLanguageModels(masking) })
     }
 
@@ -59,18 +59,18 @@ impl MaskedTrainer {
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
     pub fn logits(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
-        self.begin(parameters, rows)?;
+        self.prepare_call(parameters, rows)?;
         let Masking { vocabulary, context, .. } = self.family.0;
         let mut tokens: Vec<i64> = Vec::with_capacity(rows.len() * context);
         for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
-            let read = masking::read(row, vocabulary).unwrap_or_default();
+            let read = masking::unmasked_tokens(row, vocabulary).unwrap_or_default();
             tokens.extend(read.into_iter().map(i64::from));
             tokens.resize(number * context, -1);
         }
         let places = (0..rows.len()).flat_map(|_| 0..context as i64).collect();
         let inputs = Inputs::new(vec![false; rows.len()]);
-        let inputs = inputs.with_whole(tokens, context, -1).with_whole(places, context, 0);
-        let logits = self.core.each(&inputs, |network, tape, inputs| {
+        let inputs = inputs.with_integers(tokens, context, -1).with_integers(places, context, 0);
+        let logits = self.core.infer_rows(&inputs, |network, tape, inputs| {
             Ok(crate::tensors::to_f32(&network.logits(tape, &inputs[0], &inputs[1])?)?)
         })?;
         Ok(logits.concat())
@@ -88,12 +88,12 @@ impl Family for MaskedLanguageModels {
         self.0.vocabulary
     }
 
-    fn hides(&self) -> bool {
+    fn inputs_use_parameters(&self) -> bool {
         true
     }
 
     fn inputs(&self, batch: &Batch<'_>, parameters: &[f32]) -> Inputs {
-        self.0.hide(batch.rows(), &Salt::of(parameters)).in_units_of(batch)
+        self.0.mask_windows(batch.rows(), &Salt::from_parameters(parameters)).with_units_of(batch)
     }
 
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
@@ -102,18 +102,18 @@ impl Family for MaskedLanguageModels {
 
     fn window_losses(
         &self,
-        core: &Core<MaskedEncoder>,
+        core: &TrainerCore<MaskedEncoder>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        let windows = self.0.hide(rows, &Salt::fixed());
-        core.each(&windows, |network, tape, inputs| {
-            let [tokens, places, targets] = exactly(inputs)?;
+        let windows = self.0.mask_windows(rows, &Salt::fixed());
+        core.infer_rows(&windows, |network, tape, inputs| {
+            let [tokens, places, targets] = expect_inputs(inputs)?;
             token_losses(&network.logits(tape, tokens, places)?, targets)
         })
     }
 
     fn window_tokens(&self) -> usize {
-        self.0.most()
+        self.0.max_masked()
     }
 }
 

@@ -142,7 +142,7 @@ fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
         // gradient.
         let mut moved = parameters.clone();
         moved[0] = f32::from_bits(moved[0].to_bits() + 1);
-        let (a, b) = (Salt::of(&parameters), Salt::of(&moved));
+        let (a, b) = (Salt::from_parameters(&parameters), Salt::from_parameters(&moved));
         let hidden = |salt| mask(window, TOKENS, 0.3, salt).unwrap();
         if hidden(&a) != hidden(&b) {
             changed += 1;
@@ -215,7 +215,10 @@ fn hidden_tokens_are_learned_and_the_released_file_is_a_base_for_adapters() {
     }
     let after = trainer.token_losses(&parameters, view()).unwrap();
     assert_eq!(after.tokens, before.tokens);
-    assert!(after.nats < 0.75 * before.nats && after.right > before.right, "{before:?} {after:?}");
+    assert!(
+        after.nats < 0.75 * before.nats && after.correct > before.correct,
+        "{before:?} {after:?}"
+    );
     assert_eq!(trainer.logits(&parameters, view()).unwrap().len(), 32 * (INPUTS - 1) * TOKENS);
 
     let text = TextSpec {
@@ -252,14 +255,14 @@ fn hidden_tokens_are_learned_and_the_released_file_is_a_base_for_adapters() {
     let assets = Assets::new(folder.path());
     let mut classifier = ClassifierTrainer::new(&adapted, context, 1, &assets).unwrap();
     let start = adapted.layout(context, 1).initial_parameters(1);
-    let found = classifier.means(&start, texts()).unwrap();
+    let found = classifier.mean_embeddings(&start, texts()).unwrap();
     // Compare with the same encoder and head without adapters, which start at zero.
     let whole = self::model(None, 4);
     let mut scratch = ClassifierTrainer::new(&whole, context, 1, &Assets::none()).unwrap();
     let encoder = layout.tensors().iter().find(|t| t.name.starts_with("cls.")).unwrap().offset;
     let mut same = parameters[..encoder].to_vec();
     same.resize(whole.layout(context, 1).total(), 0.0);
-    let wanted = scratch.means(&same, texts()).unwrap();
+    let wanted = scratch.mean_embeddings(&same, texts()).unwrap();
     assert!(found.iter().zip(&wanted).all(|(a, b)| (a - b).abs() < 1e-5));
     assert!(wanted.iter().any(|v| v.abs() > 0.1));
 }

@@ -5,10 +5,10 @@
 
 use tributary_data::PADDING;
 use tributary_data::language::masking::{MaskedWindow, Salt, mask};
-use tributary_job::spec::hidden_tokens;
+use tributary_job::spec::masked_token_count;
 use tributary_training::{Rows, TrainerError};
 
-use crate::inputs::{IGNORED, Inputs, spread};
+use crate::inputs::{IGNORED, Inputs, quasi_random};
 
 /// How tokens are masked.
 #[derive(Debug, Clone, Copy)]
@@ -23,31 +23,31 @@ pub(super) struct Masking {
 
 impl Masking {
     /// Maximum number of masked tokens per window.
-    pub(super) fn most(&self) -> usize {
-        hidden_tokens(self.share, self.context)
+    pub(super) fn max_masked(&self) -> usize {
+        masked_token_count(self.share, self.context)
     }
 
     /// Masks windows, each of which is followed by the mask token. Returns tokens `[rows, context]` (-1 for padding),
     /// and the masked positions and original tokens, `[rows, max_masked]` each.
-    pub(super) fn hide(&self, rows: Rows<'_>, salt: &Salt) -> Inputs {
-        let (count, context, most) = (rows.len(), self.context, self.most());
-        let mut read = Vec::with_capacity(count * context);
-        let (mut places, mut targets) =
-            (Vec::with_capacity(count * most), Vec::with_capacity(count * most));
+    pub(super) fn mask_windows(&self, rows: Rows<'_>, salt: &Salt) -> Inputs {
+        let (count, context, max_masked) = (rows.len(), self.context, self.max_masked());
+        let mut token_ids = Vec::with_capacity(count * context);
+        let (mut positions, mut targets) =
+            (Vec::with_capacity(count * max_masked), Vec::with_capacity(count * max_masked));
         let mut bad = Vec::with_capacity(count);
         for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
             let found = mask(row, self.vocabulary, self.share, salt);
             bad.push(found.is_none());
             let MaskedWindow { tokens, targets: hidden } = found.unwrap_or_default();
-            read.extend(tokens.into_iter().map(i64::from));
-            read.resize(number * context, -1);
-            places.extend(hidden.iter().map(|(place, _)| *place as i64));
-            places.resize(number * most, 0);
+            token_ids.extend(tokens.into_iter().map(i64::from));
+            token_ids.resize(number * context, -1);
+            positions.extend(hidden.iter().map(|(place, _)| *place as i64));
+            positions.resize(number * max_masked, 0);
             targets.extend(hidden.iter().map(|(_, token)| i64::from(*token)));
-            targets.resize(number * most, IGNORED);
+            targets.resize(number * max_masked, IGNORED);
         }
-        let inputs = Inputs::new(bad).with_whole(read, context, -1);
-        inputs.with_whole(places, most, 0).with_whole(targets, most, IGNORED)
+        let inputs = Inputs::new(bad).with_integers(token_ids, context, -1);
+        inputs.with_integers(positions, max_masked, 0).with_integers(targets, max_masked, IGNORED)
     }
 
     /// Returns a few distinct windows of different lengths for the independence probe.
@@ -61,12 +61,12 @@ impl Masking {
                 return last;
             }
             // Over the whole vocabulary; every row is shorter than the one before.
-            let token = (spread(i) * self.vocabulary as f64).floor() as f32;
-            let there = place < context - row * context / (2 * ROWS);
-            if there { token.min(last) } else { PADDING }
+            let token = (quasi_random(i) * self.vocabulary as f64).floor() as f32;
+            let is_token = place < context - row * context / (2 * ROWS);
+            if is_token { token.min(last) } else { PADDING }
         };
         let values: Vec<f32> = (0..ROWS * (context + 1)).map(value).collect();
-        Ok(self.hide(Rows::new(&values, context + 1)?, &Salt::fixed()))
+        Ok(self.mask_windows(Rows::new(&values, context + 1)?, &Salt::fixed()))
     }
 }
 
@@ -82,7 +82,7 @@ mod tests {
         (values[8], values[17], values[26]) = (11.0, 11.0, 11.0);
         values[12..17].fill(PADDING);
         values[20] = 12.0;
-        let hidden = masking.hide(Rows::new(&values, 9).unwrap(), &Salt::fixed());
+        let hidden = masking.mask_windows(Rows::new(&values, 9).unwrap(), &Salt::fixed());
         assert_eq!([0, 1, 2, 3].map(|row| hidden.is_bad(row)), [false, false, true, true]);
         let targets = |row| {
             let tensors = hidden.tensors(row, row + 1, 1, Device::Cpu).unwrap();
@@ -94,8 +94,11 @@ mod tests {
         assert_eq!((tensors[1].size(), tensors[2].size()), (vec![4, 2], vec![4, 2]));
         let all = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
         assert_eq!(all(&tensors[0])[3..], [-1; 29]);
-        let (places, targets) = (all(&tensors[1]), all(&tensors[2]));
-        assert!(places[0] < 3 && targets[0] == places[0], "a token told is the one of its place");
+        let (positions, targets) = (all(&tensors[1]), all(&tensors[2]));
+        assert!(
+            positions[0] < 3 && targets[0] == positions[0],
+            "a token told is the one of its place"
+        );
         assert_eq!(targets[1..], [IGNORED; 7]);
         let probe_inputs = masking.probe_inputs().unwrap();
         assert!(probe_inputs.len() == 7 && !probe_inputs.any_bad());

@@ -36,7 +36,7 @@ fn token_losses(logits: &Tensor, targets: &Tensor) -> Result<TokenLosses, Privat
     Ok(TokenLosses {
         nats: nats.f_double_value(&[])?,
         tokens: count(targets.f_ge(0)?)?,
-        right: count(logits.f_argmax(-1, false)?.f_eq_tensor(targets)?)?,
+        correct: count(logits.f_argmax(-1, false)?.f_eq_tensor(targets)?)?,
     })
 }
 

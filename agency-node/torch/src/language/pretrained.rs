@@ -10,19 +10,19 @@ use tributary_data::Assets;
 use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork, Resolved};
 use tributary_job::family::{Family as _, Pretrained};
 use tributary_training::checkpoint::Checkpoint;
-use tributary_training::trainers::transformers::decoder_matches;
+use tributary_training::trainers::transformers::check_decoder_config;
 use tributary_training::{TokenLosses, TrainerError};
 
-use super::decoder::{CausalNetwork, Decoders, Scaled};
-use crate::kept::Kept;
+use super::decoder::{CausalNetwork, Decoders, LengthNormalised};
+use crate::frozen_cache::FrozenCache;
 use crate::private::pretrained::PretrainedDecoder;
 use crate::private::{ParameterId, Parameters, PrivateError, Tape};
-use crate::unit_sums::{Core, Shape};
+use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::UnitTrainer;
-use crate::{compute, failed, shared_base};
+use crate::{backend_error, compute, shared_base};
 
 /// Texts are padded to a multiple of this length, which speeds up matrix products.
-const PLACES: i64 = 16;
+const LENGTH_MULTIPLE: i64 = 16;
 
 /// Trains adapters on pretrained decoders.
 pub type PretrainedTrainer = UnitTrainer<Decoders<PretrainedDecoder>>;
@@ -32,41 +32,42 @@ impl PretrainedTrainer {
     ///
     /// # Errors
     /// A base that is not among the assets or does not match the job, or a failure of libtorch.
-    pub fn of(
+    pub fn from_pretrained(
         model: &Pretrained,
         inputs: usize,
         outputs: usize,
         assets: &Assets,
     ) -> Result<Self, TrainerError> {
         let Resolved { network, .. } = &model.resolved;
-        check_config(&model.resolved, assets).map_err(failed)?;
+        check_config(&model.resolved, assets).map_err(backend_error)?;
         let find = |file: &_| weights(file, assets);
         let paths = model.resolved.weights().map(find).collect::<Result<Vec<_>, _>>();
-        let paths = paths.map_err(failed)?;
-        let mut parameters = compute::parameters();
-        let mut decoder = PretrainedDecoder::new(&mut parameters, network).map_err(failed)?;
+        let paths = paths.map_err(backend_error)?;
+        let mut parameters = compute::empty_parameters();
+        let mut decoder =
+            PretrainedDecoder::new(&mut parameters, network).map_err(backend_error)?;
         let hashes: Vec<_> = model.resolved.weights().map(|file| file.sha256.as_str()).collect();
-        let maps = decoder.maps();
+        let maps = decoder.linear_weights();
         let read = |parameters: &mut Parameters| read_base(&paths, parameters, network, &maps);
-        shared_base::load(&hashes.concat(), &mut parameters, read).map_err(failed)?;
+        shared_base::load(&hashes.concat(), &mut parameters, read).map_err(backend_error)?;
         parameters.freeze_all();
-        decoder.adapt(&mut parameters, &model.lora).map_err(failed)?;
+        decoder.adapt(&mut parameters, &model.lora).map_err(backend_error)?;
         let base = format!(
             "{} {network:?} {:?}",
             hashes.concat(),
             (parameters.device(), parameters.products())
         );
-        decoder.keep(&model.lora, &base);
+        decoder.enable_cache(&model.lora, &base);
         let context = inputs.saturating_sub(1).max(1);
         let on_processor = parameters.device() == Device::Cpu;
-        let shape = Shape {
+        let shape = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
-            microbatch: if on_processor { 1 } else { model.rows_at_once() },
+            microbatch: if on_processor { 1 } else { model.microbatch_size() },
             positions: context,
         };
         let layout = model.layout(inputs, outputs);
-        let network = Scaled { network: decoder, context: context as f64 };
-        let core = Core::new(network, parameters, shape, &layout)?;
+        let network = LengthNormalised { network: decoder, context: context as f64 };
+        let core = TrainerCore::new(network, parameters, shape, &layout)?;
         Ok(Self { core, family: Decoders::new(context, outputs) })
     }
 }
@@ -83,7 +84,7 @@ fn check_config(resolved: &Resolved, assets: &Assets) -> Result<(), String> {
     let Some(config) = resolved.config() else { return Err("the job names no config.json".into()) };
     let path =
         assets.find("base model's config.json", &config.sha256).map_err(|e| e.to_string())?;
-    decoder_matches(&path, &resolved.network)
+    check_decoder_config(&path, &resolved.network)
 }
 
 /// Reads all parameters from a checkpoint. Weights used only in matrix products are stored in the products' data type.
@@ -101,39 +102,39 @@ fn read_base(
         let short = name.split_once('.').map(|(_, name)| name.to_owned());
         let names: Vec<String> = [name.clone()].into_iter().chain(short).collect();
         let is_map = shape.len() == 2 && name.contains(".h.");
-        let turned = network.kind == DecoderKind::Gpt2 && is_map;
-        let mut there: Vec<usize> = shape.iter().map(|size| *size as usize).collect();
-        if turned {
-            there.reverse();
+        let transposed = network.kind == DecoderKind::Gpt2 && is_map;
+        let mut stored_shape: Vec<usize> = shape.iter().map(|size| *size as usize).collect();
+        if transposed {
+            stored_shape.reverse();
         }
-        let values = file.tensor(&names, &there).map_err(PrivateError::Network)?;
-        let there: Vec<i64> = there.iter().map(|size| *size as i64).collect();
-        let value = Tensor::f_from_slice(&values)?.f_view(&there[..])?;
-        let value = if turned { value.f_transpose(0, 1)? } else { value };
+        let values = file.tensor(&names, &stored_shape).map_err(PrivateError::Network)?;
+        let stored_shape: Vec<i64> = stored_shape.iter().map(|size| *size as i64).collect();
+        let value = Tensor::f_from_slice(&values)?.f_view(&stored_shape[..])?;
+        let value = if transposed { value.f_transpose(0, 1)? } else { value };
         no_grad(|| parameters.set(id, &value))?;
         if maps.contains(&id) {
-            parameters.shorten(id)?;
+            parameters.cast_to_product_kind(id)?;
         }
     }
     Ok(())
 }
 
 impl CausalNetwork for PretrainedDecoder {
-    fn cache(&self) -> Option<&Kept> {
-        self.kept.as_ref()
+    fn cache(&self) -> Option<&FrozenCache> {
+        self.frozen_cache.as_ref()
     }
 
     fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
-        let value = self.read(tape, tokens)?;
-        self.told(tape, &value)
+        let value = self.hidden_states(tape, tokens)?;
+        self.project_to_logits(tape, &value)
     }
 
     fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
         let value = match tokens.size().first() {
-            Some(1) => self.read_last(tape, tokens)?,
-            _ => self.read(tape, tokens)?.f_select(1, -1)?,
+            Some(1) => self.last_hidden_state(tape, tokens)?,
+            _ => self.hidden_states(tape, tokens)?.f_select(1, -1)?,
         };
-        self.told(tape, &value)
+        self.project_to_logits(tape, &value)
     }
 
     fn batched_losses(
@@ -145,7 +146,7 @@ impl CausalNetwork for PretrainedDecoder {
         self.losses(tape, tokens, targets)
     }
 
-    fn answers(
+    fn logits_with_targets(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
@@ -154,19 +155,22 @@ impl CausalNetwork for PretrainedDecoder {
         if tokens.size().first() != Some(&1) {
             return Ok((self.logits(tape, tokens)?, targets.shallow_clone()));
         }
-        let places = targets.f_select(0, 0)?.f_ge(0)?.f_nonzero()?.f_flatten(0, -1)?;
+        let target_positions = targets.f_select(0, 0)?.f_ge(0)?.f_nonzero()?.f_flatten(0, -1)?;
         // A text without targets has zero loss, but still needs one position.
-        let last =
-            if places.numel() == 0 { 0 } else { places.f_select(0, -1)?.f_int64_value(&[])? };
-        let places = if places.numel() == 0 {
-            Tensor::f_zeros([1], (places.kind(), places.device()))?
+        let last = if target_positions.numel() == 0 {
+            0
         } else {
-            places
+            target_positions.f_select(0, -1)?.f_int64_value(&[])?
         };
-        let length = (last / PLACES + 1) * PLACES;
+        let target_positions = if target_positions.numel() == 0 {
+            Tensor::f_zeros([1], (target_positions.kind(), target_positions.device()))?
+        } else {
+            target_positions
+        };
+        let length = (last / LENGTH_MULTIPLE + 1) * LENGTH_MULTIPLE;
         let length = length.min(tokens.size().last().copied().unwrap_or(1));
-        let value = self.read(tape, &tokens.f_narrow(1, 0, length)?)?;
-        let value = value.f_index_select(1, &places)?;
-        Ok((self.told(tape, &value)?, targets.f_index_select(1, &places)?))
+        let value = self.hidden_states(tape, &tokens.f_narrow(1, 0, length)?)?;
+        let value = value.f_index_select(1, &target_positions)?;
+        Ok((self.project_to_logits(tape, &value)?, targets.f_index_select(1, &target_positions)?))
     }
 }

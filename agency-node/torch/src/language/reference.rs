@@ -42,7 +42,7 @@ impl Reference<'_> {
     }
 
     /// Coordinates i and i + half of a head, rotated by `position * base^(-2 i / size)`.
-    fn turned(&self, x: &[f64], position: usize) -> Vec<f64> {
+    fn rotate(&self, x: &[f64], position: usize) -> Vec<f64> {
         let half = x.len() / 2;
         let mut out = x.to_vec();
         for i in 0..half {
@@ -64,9 +64,9 @@ impl Reference<'_> {
             let mut joined = Vec::new();
             for head in 0..self.heads {
                 let part = |x: &[f64]| x[head * size..(head + 1) * size].to_vec();
-                let query = self.turned(&part(asked), t);
+                let query = self.rotate(&part(asked), t);
                 let score = |s: usize| {
-                    let key = self.turned(&part(&k[s]), s);
+                    let key = self.rotate(&part(&k[s]), s);
                     let dot: f64 = query.iter().zip(&key).map(|(a, b)| a * b).sum();
                     (dot / (size as f64).sqrt()).exp()
                 };

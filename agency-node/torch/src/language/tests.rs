@@ -77,7 +77,7 @@ fn clipped_sums_equal_a_loop_over_units() {
                 assert_eq!(found.non_finite, 0);
                 let below = norms.iter().filter(|n| **n * 1.02 < clip).count();
                 let above = norms.iter().filter(|n| **n > clip).count();
-                assert!((below..=units.len() - above).contains(&found.within), "{found:?}");
+                assert!((below..=units.len() - above).contains(&found.unclipped), "{found:?}");
             }
         }
     }
@@ -185,7 +185,7 @@ fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
         parameters.iter_mut().zip(&gradient).for_each(|(p, g)| *p -= 0.1 * *g as f32);
     }
     let after = measure(&mut trainer, &parameters);
-    assert!(after.nats < 0.5 * before.nats && after.right > before.right, "{after:?}");
+    assert!(after.nats < 0.5 * before.nats && after.correct > before.correct, "{after:?}");
     assert!(trainer.predict(&parameters, Rows::new(&values, INPUTS).unwrap()).is_err());
 }
 

@@ -7,11 +7,16 @@ use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
 use tributary_training::numerics::softmax;
 
-use crate::inputs::{IGNORED, Inputs, spread};
+use crate::inputs::{IGNORED, Inputs, quasi_random};
 
 /// Returns token indices `[rows, context]` (-1 for padding) and, if given, the class labels. `tokens` is the vocabulary
 /// size.
-pub(super) fn of(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize, outputs: usize) -> Inputs {
+pub(super) fn make_inputs(
+    rows: Rows<'_>,
+    labels: Option<&[f32]>,
+    tokens: usize,
+    outputs: usize,
+) -> Inputs {
     let context = rows.width();
     let mut read = Vec::with_capacity(rows.values().len());
     let mut bad = Vec::with_capacity(rows.len());
@@ -24,10 +29,10 @@ pub(super) fn of(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize, outputs:
         bad.push(!is_text);
     }
     let Some(labels) = labels else {
-        return Inputs::new(bad).with_whole(read, context, -1);
+        return Inputs::new(bad).with_integers(read, context, -1);
     };
     let classes = classes(labels, outputs, &mut bad);
-    Inputs::new(bad).with_whole(read, context, -1).with_labels(classes)
+    Inputs::new(bad).with_integers(read, context, -1).with_labels(classes)
 }
 
 /// Converts labels to class indices. An invalid label marks its row as bad, and bad rows get the ignored label.
@@ -41,26 +46,28 @@ fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
 }
 
 /// Splits each row into two texts, `[rows, context / 2]` each. The second text is encoded as input-only tokens.
-pub(super) fn pairs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize) -> Inputs {
-    let longest = rows.width() / 2;
+pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize) -> Inputs {
+    let max_length = rows.width() / 2;
     let (mut first, mut second) = (Vec::new(), Vec::new());
     let mut bad = Vec::with_capacity(rows.len());
     for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
         let read: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
         let half = read.iter().take_while(|(_, is_first)| *is_first).count();
         let (own, other) = read.split_at(half);
-        let are_two = [own.len(), other.len()].iter().all(|length| (1..=longest).contains(length))
-            && other.iter().all(|(_, is_first)| !is_first)
-            && row[read.len()..].iter().all(|value| *value == PADDING);
+        let are_two =
+            [own.len(), other.len()].iter().all(|length| (1..=max_length).contains(length))
+                && other.iter().all(|(_, is_first)| !is_first)
+                && row[read.len()..].iter().all(|value| *value == PADDING);
         bad.push(!are_two);
         for (part, all) in [(own, &mut first), (other, &mut second)] {
             let part = if are_two { part } else { &[] };
             all.extend(part.iter().map(|(token, _)| i64::from(*token)));
-            all.resize(number * longest, -1);
+            all.resize(number * max_length, -1);
         }
     }
     let classes = labels.map(|labels| classes(labels, 1, &mut bad));
-    let inputs = Inputs::new(bad).with_whole(first, longest, -1).with_whole(second, longest, -1);
+    let inputs =
+        Inputs::new(bad).with_integers(first, max_length, -1).with_integers(second, max_length, -1);
     match classes {
         Some(classes) => inputs.with_labels(classes),
         None => inputs,
@@ -74,17 +81,21 @@ pub(super) fn probe_inputs(context: usize, tokens: usize, outputs: usize, pairs:
     let token = |i: usize| {
         // Over the whole vocabulary; every row is shorter than the one before.
         let (row, place) = (i / context, i % context);
-        let there = place < context - row * context / (2 * ROWS);
-        if there { ((spread(i) * tokens as f64) as i64).min(tokens as i64 - 1) } else { -1 }
+        let is_token = place < context - row * context / (2 * ROWS);
+        if is_token {
+            ((quasi_random(i) * tokens as f64) as i64).min(tokens as i64 - 1)
+        } else {
+            -1
+        }
     };
     let labels = (0..ROWS).map(|i| (i % outputs.max(2)) as i64).collect();
     let tokens: Vec<i64> = (0..ROWS * context).map(token).collect();
     let mut inputs = Inputs::new(vec![false; ROWS]);
     if pairs {
         let other = tokens.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
-        inputs = inputs.with_whole(other, context, -1);
+        inputs = inputs.with_integers(other, context, -1);
     }
-    inputs.with_whole(tokens, context, -1).with_labels(labels)
+    inputs.with_integers(tokens, context, -1).with_labels(labels)
 }
 
 #[cfg(test)]
@@ -96,7 +107,7 @@ mod tests {
     fn what_is_no_text_or_no_class_is_bad() {
         let values = [[3.0, 1.0], [2.0, PADDING], [PADDING; 2], [9.0, 1.0], [1.0, 1.0]].concat();
         let labels = [1.0, 0.0, 1.0, 1.0, 2.0];
-        let texts = of(Rows::new(&values, 2).unwrap(), Some(&labels), 5, 1);
+        let texts = make_inputs(Rows::new(&values, 2).unwrap(), Some(&labels), 5, 1);
         let bad: Vec<_> = (0..6).map(|row| texts.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true]);
         let tensors = texts.tensors(1, 3, 3, Device::Cpu).unwrap();

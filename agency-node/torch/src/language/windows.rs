@@ -6,14 +6,14 @@
 use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
 
-use crate::inputs::{IGNORED, Inputs, spread};
+use crate::inputs::{IGNORED, Inputs, quasi_random};
 
 /// Returns token indices (0 for padding) and next-token targets, `[rows, context]` each. `tokens` is the vocabulary
 /// size.
-pub(super) fn of(rows: Rows<'_>, tokens: usize) -> Inputs {
+pub(super) fn make_inputs(rows: Rows<'_>, tokens: usize) -> Inputs {
     let context = rows.width() - 1;
     let size = rows.len() * context;
-    let (mut read, mut targets) = (Vec::with_capacity(size), Vec::with_capacity(size));
+    let (mut token_ids, mut targets) = (Vec::with_capacity(size), Vec::with_capacity(size));
     let mut bad = Vec::with_capacity(rows.len());
     for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
         // Token numbers are exact in f32; anything else is not a token.
@@ -21,16 +21,16 @@ pub(super) fn of(rows: Rows<'_>, tokens: usize) -> Inputs {
         let padded = row[found.len()..].iter().all(|value| *value == PADDING);
         bad.push(!padded);
         let found = if padded { found } else { Vec::new() };
-        read.extend(found.iter().take(context).map(|(token, _)| i64::from(*token)));
-        read.resize(number * context, 0);
-        let told = |(token, is_learned): &(u32, bool)| match is_learned {
+        token_ids.extend(found.iter().take(context).map(|(token, _)| i64::from(*token)));
+        token_ids.resize(number * context, 0);
+        let target = |(token, is_learned): &(u32, bool)| match is_learned {
             true => i64::from(*token),
             false => IGNORED,
         };
-        targets.extend(found.iter().skip(1).map(told));
+        targets.extend(found.iter().skip(1).map(target));
         targets.resize(number * context, IGNORED);
     }
-    Inputs::new(bad).with_whole(read, context, 0).with_whole(targets, context, IGNORED)
+    Inputs::new(bad).with_integers(token_ids, context, 0).with_integers(targets, context, IGNORED)
 }
 
 /// Returns a few distinct windows for the independence probe.
@@ -38,11 +38,11 @@ pub(super) fn probe_inputs(context: usize, tokens: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = |offset: usize| {
         // Over the whole vocabulary.
-        let value = |i: usize| (spread(i + offset) * tokens as f64) as i64;
+        let value = |i: usize| (quasi_random(i + offset) * tokens as f64) as i64;
         (0..ROWS * context).map(|i| value(i).min(tokens as i64 - 1)).collect()
     };
     let inputs = Inputs::new(vec![false; ROWS]);
-    inputs.with_whole(values(0), context, 0).with_whole(values(1), context, IGNORED)
+    inputs.with_integers(values(0), context, 0).with_integers(values(1), context, IGNORED)
 }
 
 #[cfg(test)]
@@ -62,7 +62,7 @@ mod tests {
             [PADDING; 4],
         ]
         .concat();
-        let windows = of(Rows::new(&values, 4).unwrap(), 5);
+        let windows = make_inputs(Rows::new(&values, 4).unwrap(), 5);
         let bad: Vec<_> = (0..8).map(|row| windows.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true, false, true]);
         let tensors = windows.tensors(1, 3, 2, Device::Cpu).unwrap();

@@ -6,7 +6,7 @@
 
 use tch::{Kind, Tensor};
 
-use super::ops::Form;
+use super::ops::GradientForm;
 use super::sums::Sums;
 use super::{ParameterId, PrivateError};
 
@@ -14,7 +14,7 @@ use super::{ParameterId, PrivateError};
 pub(super) struct Part {
     pub(super) id: ParameterId,
     pub(super) shape: Vec<i64>,
-    pub(super) forms: Vec<Form>,
+    pub(super) forms: Vec<GradientForm>,
 }
 
 /// As [`Gradients::add_to`](super::gradient::Gradients::add_to).
@@ -45,7 +45,7 @@ pub(super) fn add_to(
     for (part, total) in parts.iter().zip(totals) {
         if let Some(total) = total {
             let values = Vec::<f64>::try_from(&total)?;
-            sums.of(part.id).iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
+            sums.slice_mut(part.id).iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
         }
     }
     Ok(())
@@ -57,18 +57,18 @@ impl Part {
         let mut total: Option<Tensor> = None;
         for form in &self.forms {
             let part = match form {
-                Form::Outer { left, right } => left
+                GradientForm::Outer { left, right } => left
                     .f_select(0, unit)?
                     .f_transpose(0, 1)?
                     .f_matmul(&right.f_select(0, unit)?)?,
-                Form::Table { indices, values } => {
+                GradientForm::Table { indices, values } => {
                     let values = values.f_select(0, unit)?;
                     let indices = indices.f_select(0, unit)?.f_to_kind(Kind::Int64)?;
                     let options = (values.kind(), values.device());
                     let mut table = Tensor::f_zeros(&self.shape[..], options)?;
                     table.f_index_put_(&[Some(indices)], &values, true)?
                 }
-                Form::Vector { values } => {
+                GradientForm::Vector { values } => {
                     values.f_select(0, unit)?.f_sum_dim_intlist(0, false, None::<Kind>)?
                 }
             };

@@ -9,7 +9,7 @@ use tributary_job::spec::CnnShape;
 
 use super::nn::{Linear, label_loss};
 use super::ops::conv::Geometry;
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, exactly};
+use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, expect_inputs};
 
 /// Stride 1 without padding, so filters cover only real pixels.
 const GEOMETRY: Geometry = Geometry { stride: 1, padding: 0 };
@@ -81,7 +81,7 @@ impl Convolutional {
 impl Network for Convolutional {
     /// Inputs are rows `[B, pixels]` and labels `[B]` (i64, -100 for ignored rows).
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [rows, labels] = exactly(inputs)?;
+        let [rows, labels] = expect_inputs(inputs)?;
         label_loss(&self.logits(tape, rows)?, labels)
     }
 }

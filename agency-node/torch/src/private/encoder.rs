@@ -60,14 +60,14 @@ impl Encoder {
     /// A width that is not a multiple of the heads, duplicate parameter names, or a failure of
     /// libtorch.
     pub fn new(parameters: &mut Parameters, options: EncoderOptions) -> Result<Self, PrivateError> {
-        Self::named(parameters, "", options)
+        Self::with_prefix(parameters, "", options)
     }
 
     /// As [`Encoder::new`], with a prefix before every name.
     ///
     /// # Errors
     /// As [`Encoder::new`].
-    pub fn named(
+    pub fn with_prefix(
         parameters: &mut Parameters,
         prefix: &str,
         options: EncoderOptions,
@@ -92,7 +92,7 @@ impl Encoder {
     }
 
     /// The word embeddings `[tokens, width]`.
-    pub fn words(&self) -> ParameterId {
+    pub fn word_embeddings(&self) -> ParameterId {
         let [word, ..] = self.tables;
         word
     }
@@ -101,7 +101,7 @@ impl Encoder {
     ///
     /// # Errors
     /// More positions than the encoder has, or a failure of libtorch.
-    pub fn enter(
+    pub fn forward_until(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
@@ -111,19 +111,19 @@ impl Encoder {
             return Err(PrivateError::Examples(format!("tokens of shape {:?}", tokens.size())));
         };
         if positions > self.options.positions {
-            let most = self.options.positions;
-            let message = format!("{positions} tokens, the encoder has {most} positions");
+            let limit = self.options.positions;
+            let message = format!("{positions} tokens, the encoder has {limit} positions");
             return Err(PrivateError::Examples(message));
         }
-        let mask = mask(tokens)?;
+        let mask = attention_mask(tokens)?;
         let tokens = tokens.f_clamp_min(0)?;
         let [word, position] = self.tables;
         let skipped = i64::from(self.options.kind.skipped_positions());
-        let places = (Kind::Int64, tokens.device());
-        let places = Tensor::f_arange_start(skipped, skipped + positions, places)?;
-        let places = places.f_unsqueeze(0)?.f_expand_as(&tokens)?.f_contiguous()?;
+        let position_ids = (Kind::Int64, tokens.device());
+        let position_ids = Tensor::f_arange_start(skipped, skipped + positions, position_ids)?;
+        let position_ids = position_ids.f_unsqueeze(0)?.f_expand_as(&tokens)?.f_contiguous()?;
         let mut value =
-            tape.embedding(&tokens, word)?.f_add(&tape.embedding(&places, position)?)?;
+            tape.embedding(&tokens, word)?.f_add(&tape.embedding(&position_ids, position)?)?;
         if let Some(types) = self.types {
             value = value.f_add(&tape.embedding(&tokens.f_zeros_like()?, types)?)?;
         }
@@ -146,7 +146,7 @@ impl Encoder {
         tokens: &Tensor,
         block: usize,
     ) -> Result<Tensor, PrivateError> {
-        let mask = mask(tokens)?;
+        let mask = attention_mask(tokens)?;
         for block in self.blocks.iter().skip(block) {
             value = block.forward(tape, &value, &mask)?;
         }
@@ -164,7 +164,7 @@ impl Encoder {
 
 /// Returns the boolean attention mask `[B, 1, 1, T]`. A padding row without tokens attends to its first position, which
 /// avoids NaN; its loss is ignored.
-fn mask(tokens: &Tensor) -> Result<Tensor, PrivateError> {
+fn attention_mask(tokens: &Tensor) -> Result<Tensor, PrivateError> {
     let first = Tensor::f_from_slice(&[0i64])?.f_to(tokens.device())?;
     let positions = tokens.size().last().copied().unwrap_or(0);
     Ok(tokens.f_ge(0)?.f_index_fill(1, &first, 1)?.f_view([-1, 1, 1, positions])?)
@@ -187,7 +187,7 @@ impl EncoderBlock {
         let output = map("attention.output.dense", width, width)?;
         let options =
             AttentionOptions { width, heads, causal: false, bias: true, rotary_base: None };
-        let attention = Attention::of([query, key, value, output], options)?;
+        let attention = Attention::from_projections([query, key, value, output], options)?;
         let first =
             Norm::layer(parameters, &format!("{name}.attention.output.LayerNorm"), width, epsilon)?;
         let mut map = |part: &str, inputs, outputs| {

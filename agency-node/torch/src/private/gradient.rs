@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use tch::{Device, Kind, Tensor, no_grad};
 
 use super::by_tensor::{self, Part};
-use super::contribution::{Contribution, merge};
-use super::ops::{Form, forms};
+use super::contribution::{UnitGradients, merge};
+use super::ops::{GradientForm, forms};
 use super::sums::Sums;
 use super::tape::{Network, Tape};
 use super::{ParameterId, Parameters, PrivateError};
 
 /// Maximum number of gradient values held at once, unless that covers too few units.
-const HELD: usize = 1 << 21;
+const MAX_HELD_VALUES: usize = 1 << 21;
 /// Minimum number of units whose gradients are computed before they are added. More units mean fewer passes over the
 /// sum.
-pub(crate) const LEAST_UNITS: usize = 4;
+pub(crate) const MIN_UNITS: usize = 4;
 
 /// The per-unit gradients of one microbatch for every trainable parameter that was used.
 pub(crate) struct Gradients {
@@ -28,9 +28,9 @@ pub(crate) struct Gradients {
 
 enum Parts {
     /// In main memory and in f32, for the loops of `kernels.rs`.
-    Here(Vec<(ParameterId, Box<dyn Contribution>)>),
+    Kernels(Vec<(ParameterId, Box<dyn UnitGradients>)>),
     /// On another device, or in f64.
-    Elsewhere(Vec<Part>),
+    Tensors(Vec<Part>),
 }
 
 /// Forward and one backward pass over `rows` rows.
@@ -40,22 +40,22 @@ pub(crate) fn gradients(
     inputs: &[Tensor],
     rows: usize,
 ) -> Result<Gradients, PrivateError> {
-    let mut by_parameter: BTreeMap<ParameterId, Vec<Form>> = BTreeMap::new();
+    let mut by_parameter: BTreeMap<ParameterId, Vec<GradientForm>> = BTreeMap::new();
     for (record, form) in row_forms(network, parameters, inputs, rows)? {
         by_parameter.entry(record).or_default().push(form);
     }
-    let here = parameters.kind() == Kind::Float && parameters.device() == Device::Cpu;
-    let by_parameter = match here {
+    let uses_kernels = parameters.kind() == Kind::Float && parameters.device() == Device::Cpu;
+    let by_parameter = match uses_kernels {
         true => {
             let merged =
                 |(id, forms)| -> Result<_, PrivateError> { Ok((id, no_grad(|| merge(forms))?)) };
-            Parts::Here(by_parameter.into_iter().map(merged).collect::<Result<_, _>>()?)
+            Parts::Kernels(by_parameter.into_iter().map(merged).collect::<Result<_, _>>()?)
         }
         false => {
             let part = |(id, forms)| -> Result<_, PrivateError> {
                 Ok(Part { id, shape: parameters.value(id)?.size(), forms })
             };
-            Parts::Elsewhere(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
+            Parts::Tensors(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
         }
     };
     Ok(Gradients { by_parameter, units: rows, dimension: parameters.dimension() })
@@ -67,7 +67,7 @@ pub(crate) fn row_forms(
     parameters: &Parameters,
     inputs: &[Tensor],
     rows: usize,
-) -> Result<Vec<(ParameterId, Form)>, PrivateError> {
+) -> Result<Vec<(ParameterId, GradientForm)>, PrivateError> {
     let mut tape = Tape::recording(parameters, rows as i64);
     let losses = network.losses(&mut tape, inputs)?;
     if losses.size() != [rows as i64] {
@@ -109,24 +109,24 @@ impl Gradients {
         // Allow for the rounding error of summing d squares in f64.
         let rounding = 1.0 + (self.dimension + 64) as f64 * f64::EPSILON;
         let by_parameter = match &mut self.by_parameter {
-            Parts::Here(parts) => parts,
-            Parts::Elsewhere(parts) => {
+            Parts::Kernels(parts) => parts,
+            Parts::Tensors(parts) => {
                 let weigh = |unit, squared: f64| weigh(unit, squared * rounding);
                 return no_grad(|| by_tensor::add_to(parts, self.units, sums, weigh));
             }
         };
-        let held: usize = by_parameter.iter().map(|(_, part)| part.held()).sum();
-        let step = (HELD / held.max(1)).max(LEAST_UNITS);
+        let held: usize = by_parameter.iter().map(|(_, part)| part.values_per_unit()).sum();
+        let step = (MAX_HELD_VALUES / held.max(1)).max(MIN_UNITS);
         for start in (0..self.units).step_by(step) {
             let units = start..self.units.min(start + step);
             let mut squared = vec![0.0; units.len()];
             for (_, part) in by_parameter.iter_mut() {
-                part.make(units.clone(), &mut squared)?;
+                part.compute(units.clone(), &mut squared)?;
             }
             let weights: Vec<Option<f64>> =
                 units.zip(squared).map(|(unit, squared)| weigh(unit, squared * rounding)).collect();
             for (id, part) in by_parameter.iter_mut() {
-                part.add(&weights, sums.of(*id));
+                part.add(&weights, sums.slice_mut(*id));
             }
         }
         Ok(())

@@ -58,7 +58,7 @@ pub(crate) fn outer_sums(
 ) {
     let terms = terms.max(1);
     out.reserve(left.len() / terms * (right.len() / terms));
-    for_instructions(
+    dispatch_simd(
         #[inline(always)]
         |multiply_add| {
             for right in right.chunks_exact(terms) {
@@ -79,7 +79,7 @@ pub(crate) fn add_outer_sums(
     columns: usize,
 ) {
     let terms = terms.max(1);
-    for_instructions(
+    dispatch_simd(
         #[inline(always)]
         |multiply_add| {
             // Iterate along a row, so that the sum is prefetched.
@@ -102,7 +102,7 @@ pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], 
     let (parts, _) = matrices.as_flattened().as_flattened().as_chunks::<{ PART * COLUMNS }>();
     let count = (parts.len() / weights.len().max(1)).max(1);
     let below = sum.len().div_ceil(columns.max(1)).div_ceil(ROWS).max(1) * (ROWS / PART);
-    for_instructions(
+    dispatch_simd(
         #[inline(always)]
         |multiply_add| {
             for number in 0..count {
@@ -111,7 +111,7 @@ pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], 
                 let mut total = [0.0; PART * COLUMNS];
                 for (values, weight) in parts.iter().skip(number).step_by(count).zip(weights) {
                     for (total, value) in total.iter_mut().zip(values) {
-                        *total = multiply_add.of(*weight, f64::from(*value), *total);
+                        *total = multiply_add.apply(*weight, f64::from(*value), *total);
                     }
                 }
                 add_tile(total.as_chunks::<COLUMNS>().0, sum, columns, column);
@@ -122,11 +122,11 @@ pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], 
 
 /// Adds `weight * values` in f64.
 pub(crate) fn add_row(values: &[f32], weight: f64, sum: &mut [f64]) {
-    for_instructions(
+    dispatch_simd(
         #[inline(always)]
         |multiply_add| {
             for (sum, value) in sum.iter_mut().zip(values) {
-                *sum = multiply_add.of(weight, f64::from(*value), *sum);
+                *sum = multiply_add.apply(weight, f64::from(*value), *sum);
             }
         },
     );
@@ -134,7 +134,7 @@ pub(crate) fn add_row(values: &[f32], weight: f64, sum: &mut [f64]) {
 
 /// Adds rows of the length of `sum` to it, in f64.
 pub(crate) fn add_rows(values: &[f32], sum: &mut [f64]) {
-    for_instructions(
+    dispatch_simd(
         #[inline(always)]
         |_| {
             for row in values.chunks_exact(sum.len().max(1)) {
@@ -146,14 +146,14 @@ pub(crate) fn add_rows(values: &[f32], sum: &mut [f64]) {
 
 /// The sum of squares in f64, where a square of an f32 is exact.
 pub(crate) fn squared_norm(values: &[f32]) -> f64 {
-    for_instructions(
+    dispatch_simd(
         #[inline(always)]
         |multiply_add| {
             let (whole, rest) = values.as_chunks::<32>();
             let mut sums = [0.0; 32];
             for values in whole {
                 for (sum, value) in sums.iter_mut().zip(values) {
-                    *sum = multiply_add.of(f64::from(*value), f64::from(*value), *sum);
+                    *sum = multiply_add.apply(f64::from(*value), f64::from(*value), *sum);
                 }
             }
             let rest: f64 = rest.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
@@ -188,7 +188,7 @@ impl Real for f64 {
 impl Fused {
     /// `a * b + c`.
     #[inline(always)]
-    fn of<T: Real>(self, a: T, b: T, c: T) -> T {
+    fn apply<T: Real>(self, a: T, b: T, c: T) -> T {
         match self.0 {
             true => a.fused(b, c),
             false => a * b + c,
@@ -198,7 +198,7 @@ impl Fused {
 
 /// Runs a loop with the best available instruction set.
 #[inline(always)]
-fn for_instructions<O>(run: impl FnOnce(Fused) -> O) -> O {
+fn dispatch_simd<O>(run: impl FnOnce(Fused) -> O) -> O {
     match Arch::new() {
         arch @ Arch::Scalar => arch.dispatch(
             #[inline(always)]
@@ -221,7 +221,7 @@ fn tile<T: Real, const R: usize, const C: usize>(
     for (left, right) in left.iter().zip(right) {
         for (sums, left) in sums.iter_mut().zip(left) {
             for (sum, right) in sums.iter_mut().zip(right) {
-                *sum = multiply_add.of(*left, *right, *sum);
+                *sum = multiply_add.apply(*left, *right, *sum);
             }
         }
     }
@@ -260,7 +260,13 @@ mod tests {
         sum
     }
 
-    fn made(left: &[f32], rows: usize, right: &[f32], columns: usize, terms: usize) -> Vec<Tile> {
+    fn tiled_outer_sums(
+        left: &[f32],
+        rows: usize,
+        right: &[f32],
+        columns: usize,
+        terms: usize,
+    ) -> Vec<Tile> {
         let (mut lefts, mut rights) = (Vec::new(), Vec::new());
         pack(left, rows, &mut lefts, |_, v| v);
         pack(right, columns, &mut rights, |_, v| v);
@@ -288,7 +294,7 @@ mod tests {
                 let right = &right[unit * terms * columns..][..terms * columns];
                 let exact = plain(left, rows, right, columns);
                 wanted.iter_mut().zip(&exact).for_each(|(sum, v)| *sum += weight * v);
-                let made = made(left, rows, right, columns, terms);
+                let made = tiled_outer_sums(left, rows, right, columns, terms);
                 // The padding is zero, so the norm equals that of the matrix.
                 let squared = squared_norm(made.as_flattened().as_flattened());
                 let exact: f64 = exact.iter().map(|v| v * v).sum();
@@ -317,12 +323,12 @@ mod tests {
     fn a_units_bits_do_not_depend_on_what_stands_beside_it() {
         let (terms, rows, columns) = (33, 20, 37);
         let (left, right) = (values(terms * rows, 1), values(terms * columns, 2));
-        let alone = made(&left, rows, &right, columns, terms);
+        let alone = tiled_outer_sums(&left, rows, &right, columns, terms);
         for offset in 1..9 {
             // Other addresses, so other alignments.
             let moved = |values: &[f32]| [&vec![f32::NAN; offset], values].concat();
             let (left, right) = (moved(&left), moved(&right));
-            let again = made(&left[offset..], rows, &right[offset..], columns, terms);
+            let again = tiled_outer_sums(&left[offset..], rows, &right[offset..], columns, terms);
             let bits = |all: &[Tile]| -> Vec<u32> {
                 all.as_flattened().as_flattened().iter().map(|v| v.to_bits()).collect()
             };

@@ -8,7 +8,7 @@ use tributary_job::spec::ENCODER_EPSILON;
 
 use super::encoder::{Encoder, EncoderOptions};
 use super::nn::{Linear, Norm, cross_entropy};
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, exactly};
+use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, expect_inputs};
 
 /// The network.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl MaskedEncoder {
     /// As [`Encoder::new`].
     pub fn new(parameters: &mut Parameters, options: EncoderOptions) -> Result<Self, PrivateError> {
         let EncoderOptions { tokens, width, .. } = options;
-        let encoder = Encoder::named(parameters, "bert.", options)?;
+        let encoder = Encoder::with_prefix(parameters, "bert.", options)?;
         let bias = parameters.add("cls.predictions.bias", &[tokens], Init::Zeros)?;
         let name = "cls.predictions.transform";
         let transform = Linear::new(parameters, &format!("{name}.dense"), width, width, true)?;
@@ -40,20 +40,20 @@ impl MaskedEncoder {
     /// `[B, K, vocabulary]`.
     ///
     /// # Errors
-    /// As [`Encoder::enter`].
+    /// As [`Encoder::forward_until`].
     pub fn logits(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
-        places: &Tensor,
+        positions: &Tensor,
     ) -> Result<Tensor, PrivateError> {
-        let value = self.encoder.enter(tape, tokens, self.encoder.blocks.len())?;
+        let value = self.encoder.forward_until(tape, tokens, self.encoder.blocks.len())?;
         let width = value.size().last().copied().unwrap_or(1);
-        let places = places.f_unsqueeze(-1)?.f_expand([-1, -1, width], false)?;
-        let value = value.f_gather(1, &places, false)?;
+        let positions = positions.f_unsqueeze(-1)?.f_expand([-1, -1, width], false)?;
+        let value = value.f_gather(1, &positions, false)?;
         let value = self.transform.forward(tape, &value)?.f_gelu("none")?;
         let value = self.norm.forward(tape, &value)?;
-        tape.linear(&value, self.encoder.words(), Some(self.bias))
+        tape.linear(&value, self.encoder.word_embeddings(), Some(self.bias))
     }
 }
 
@@ -61,8 +61,8 @@ impl Network for MaskedEncoder {
     /// Inputs are tokens `[B, T]`, masked positions `[B, K]` and their original tokens `[B, K]` (-100 for ignored
     /// positions). The loss is divided by K, so that neither learning rates nor clip norms depend on the context.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [tokens, places, targets] = exactly(inputs)?;
-        let logits = self.logits(tape, tokens, places)?;
+        let [tokens, positions, targets] = expect_inputs(inputs)?;
+        let logits = self.logits(tape, tokens, positions)?;
         let predicted = targets.size().last().copied().unwrap_or(1).max(1);
         Ok(cross_entropy(&logits, targets)?.f_div_scalar(predicted as f64)?)
     }

@@ -41,7 +41,7 @@ mod tests;
 pub use ops::conv::Geometry;
 pub use ops::convolution::Convolution;
 pub use parameters::{Init, ParameterId, Parameters};
-pub use probe::{Independence, independence};
+pub use probe::{Independence, probe_independence};
 pub use step::{clipped_sum, float_error, plain_gradient};
 pub use tape::{Network, Tape};
 
@@ -62,7 +62,9 @@ pub enum PrivateError {
 }
 
 /// Returns the inputs as an array, or an error unless there are exactly `N`.
-pub(crate) fn exactly<const N: usize>(inputs: &[Tensor]) -> Result<&[Tensor; N], PrivateError> {
+pub(crate) fn expect_inputs<const N: usize>(
+    inputs: &[Tensor],
+) -> Result<&[Tensor; N], PrivateError> {
     let other = |_| PrivateError::Examples(format!("{} inputs, not {N}", inputs.len()));
     inputs.try_into().map_err(other)
 }

@@ -7,7 +7,7 @@ use tch::{Kind, Tensor};
 
 use super::nn::{Block, BlockOptions, Linear, Norm, cross_entropy};
 use super::ops::conv::Geometry;
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, exactly};
+use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, expect_inputs};
 
 /// A small convolutional network for images of 28 by 28 pixels in ten classes, 26 010 parameters
 /// (Tramèr and Boneh 2021, table 7).
@@ -24,7 +24,7 @@ pub struct Mlp(Vec<Linear>);
 /// An embedding of tokens `[B, T]`, normalisation, a feed-forward part, and the mean over positions,
 /// classified.
 #[derive(Debug)]
-pub struct Emb {
+pub struct EmbeddingClassifier {
     table: ParameterId,
     norms: [Norm; 2],
     linear: [Linear; 3],
@@ -80,20 +80,20 @@ pub fn mlp(parameters: &mut Parameters, widths: &[i64]) -> Result<Mlp, PrivateEr
 ///
 /// # Errors
 /// Duplicate parameter names, or a failure of libtorch.
-pub fn emb(
+pub fn embedding_classifier(
     parameters: &mut Parameters,
     tokens: i64,
     width: i64,
     hidden: i64,
     classes: i64,
-) -> Result<Emb, PrivateError> {
+) -> Result<EmbeddingClassifier, PrivateError> {
     let table = parameters.add("embedding.weight", &[tokens, width], Init::Uniform(1.0))?;
     let first = Norm::layer(parameters, "norm1", width, 1e-5)?;
     let up = Linear::new(parameters, "up", width, hidden, true)?;
     let down = Linear::new(parameters, "down", hidden, width, true)?;
     let second = Norm::layer(parameters, "norm2", width, 1e-5)?;
     let head = Linear::new(parameters, "head", width, classes, true)?;
-    Ok(Emb { table, norms: [first, second], linear: [up, down, head] })
+    Ok(EmbeddingClassifier { table, norms: [first, second], linear: [up, down, head] })
 }
 
 /// Builds a decoder with a vocabulary of `tokens` and `blocks` blocks.
@@ -121,7 +121,7 @@ pub fn decoder(
 
 impl Network for Cnn {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [input, labels] = exactly(inputs)?;
+        let [input, labels] = expect_inputs(inputs)?;
         let mut value = input.f_view([-1, 1, 28, 28])?;
         for &(weight, bias, geometry) in &self.convolutions {
             value = tape.conv2d(&value, weight, Some(bias), geometry)?;
@@ -135,7 +135,7 @@ impl Network for Cnn {
 
 impl Network for Mlp {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [input, labels] = exactly(inputs)?;
+        let [input, labels] = expect_inputs(inputs)?;
         let mut value = input.shallow_clone();
         for (i, layer) in self.0.iter().enumerate() {
             if i > 0 {
@@ -147,9 +147,9 @@ impl Network for Mlp {
     }
 }
 
-impl Network for Emb {
+impl Network for EmbeddingClassifier {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [input, labels] = exactly(inputs)?;
+        let [input, labels] = expect_inputs(inputs)?;
         let [up, down, head] = &self.linear;
         let embedded = tape.embedding(input, self.table)?;
         let normed = self.norms[0].forward(tape, &embedded)?;
@@ -193,7 +193,7 @@ impl Decoder {
 
 impl Network for Decoder {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
-        let [input, targets] = exactly(inputs)?;
+        let [input, targets] = expect_inputs(inputs)?;
         cross_entropy(&self.logits(tape, input)?, targets)
     }
 }

@@ -52,7 +52,7 @@ impl Parameters {
     }
 
     /// Sets the device of parameters that are added later, and the data type of matrix products in linear layers.
-    pub fn computed(self, device: Device, products: Kind) -> Self {
+    pub fn with_device(self, device: Device, products: Kind) -> Self {
         Self { device, products, ..self }
     }
 
@@ -113,7 +113,7 @@ impl Parameters {
     /// Another shape, or a failure of libtorch.
     pub fn set(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PrivateError> {
         let (kind, device) = (self.kind, self.device);
-        let entry = self.entries.get_mut(id.0).ok_or_else(unknown)?;
+        let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         if entry.value.size() != value.size() {
             let (name, has) = (&entry.name, entry.value.size());
             let message = format!("{name} has the shape {has:?}, not {:?}", value.size());
@@ -130,9 +130,12 @@ impl Parameters {
     /// Another shape or kind, or a failure of libtorch.
     pub(crate) fn share(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PrivateError> {
         let kinds = [self.kind, self.products];
-        let entry = self.entries.get_mut(id.0).ok_or_else(unknown)?;
+        let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         if entry.value.size() != value.size() || !kinds.contains(&value.kind()) {
-            return Err(PrivateError::Network(format!("{} has the wrong shape or data type", entry.name)));
+            return Err(PrivateError::Network(format!(
+                "{} has the wrong shape or data type",
+                entry.name
+            )));
         }
         entry.value = value.f_detach()?;
         Ok(())
@@ -142,13 +145,13 @@ impl Parameters {
     ///
     /// # Errors
     /// Another shape or kind, or a failure of libtorch.
-    pub(crate) fn begin_from(
+    pub(crate) fn set_origin(
         &mut self,
         id: ParameterId,
         origin: &Tensor,
     ) -> Result<(), PrivateError> {
         self.share(id, origin)?;
-        let entry = self.entries.get_mut(id.0).ok_or_else(unknown)?;
+        let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         // Copy the tensor, because steps update it in place and other trainers share the origin.
         let own = entry.value.f_add_scalar(0.0)?;
         entry.origin = Some(std::mem::replace(&mut entry.value, own));
@@ -160,9 +163,9 @@ impl Parameters {
     ///
     /// # Errors
     /// A failure of libtorch.
-    pub(crate) fn shorten(&mut self, id: ParameterId) -> Result<(), PrivateError> {
+    pub(crate) fn cast_to_product_kind(&mut self, id: ParameterId) -> Result<(), PrivateError> {
         let products = self.products;
-        let entry = self.entries.get_mut(id.0).ok_or_else(unknown)?;
+        let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         entry.value = entry.value.f_to_kind(products)?;
         Ok(())
     }
@@ -197,7 +200,7 @@ impl Parameters {
 
     /// Returns a copy whose trainable values are slightly perturbed, so that none is zero by construction. The
     /// independence probe uses it.
-    pub(crate) fn off_zero(&self) -> Result<Self, PrivateError> {
+    pub(crate) fn perturbed(&self) -> Result<Self, PrivateError> {
         let mut moved = self.shared();
         let mut flat = moved.flat()?;
         for (i, value) in flat.iter_mut().enumerate() {
@@ -212,7 +215,7 @@ impl Parameters {
     /// # Errors
     /// An id of another network.
     pub fn value(&self, id: ParameterId) -> Result<&Tensor, PrivateError> {
-        self.entries.get(id.0).map(|entry| &entry.value).ok_or_else(unknown)
+        self.entries.get(id.0).map(|entry| &entry.value).ok_or_else(unknown_parameter)
     }
 
     /// Whether a parameter is trained; false for an id of another network.
@@ -303,7 +306,7 @@ impl ParameterId {
     }
 }
 
-fn unknown() -> PrivateError {
+fn unknown_parameter() -> PrivateError {
     PrivateError::Network("a parameter of another network".into())
 }
 

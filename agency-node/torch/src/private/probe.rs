@@ -8,21 +8,21 @@
 use tch::{Kind, Tensor};
 
 use super::gradient::{gradients, row_forms};
-use super::ops::Form;
+use super::ops::GradientForm;
 use super::sums::Sums;
 use super::{Network, Parameters, PrivateError};
 
 /// Number of positions tested, evenly spaced over the microbatch.
-const TRIED: usize = 5;
+const PROBED_SLOTS: usize = 5;
 
-/// The result of [`independence`].
+/// The result of [`probe_independence`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Independence {
     /// Whether a row's result is bit-identical regardless of the other rows. Private training requires this.
-    pub of_company: bool,
+    pub of_other_rows: bool,
     /// Whether a row's result is also independent of its slot. If not, slots must be assigned by unit identity, so that
     /// adding a unit moves no other.
-    pub of_place: bool,
+    pub of_position: bool,
 }
 
 /// Compares the factors and the norm of a row's gradient bit for bit: among other rows, among copies of itself, and at
@@ -31,7 +31,7 @@ pub struct Independence {
 ///
 /// # Errors
 /// Fewer rows, inputs that do not fit, or a failure of libtorch.
-pub fn independence(
+pub fn probe_independence(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],
@@ -59,27 +59,27 @@ pub fn independence(
         Ok(all)
     };
     let mixed = values(&|slot| slot as i64 % rows)?;
-    let mut found = Independence { of_company: true, of_place: true };
-    for tried in 0..TRIED {
-        let slot = tried * (microbatch - 1) / (TRIED - 1);
+    let mut found = Independence { of_other_rows: true, of_position: true };
+    for tried in 0..PROBED_SLOTS {
+        let slot = tried * (microbatch - 1) / (PROBED_SLOTS - 1);
         let row = slot as i64 % rows;
         let copies = values(&|_| row)?;
         for (mixed, copies) in mixed.iter().zip(&copies) {
             let here = mixed.f_narrow(0, slot as i64, 1)?;
-            found.of_company &= same_bits(&here, &copies.f_narrow(0, slot as i64, 1)?)?;
-            found.of_place &= same_bits(&here.f_expand_as(copies)?, copies)?;
+            found.of_other_rows &= same_bits(&here, &copies.f_narrow(0, slot as i64, 1)?)?;
+            found.of_position &= same_bits(&here.f_expand_as(copies)?, copies)?;
         }
     }
     Ok(found)
 }
 
 /// Flattens each factor of each gradient to `[rows, n]`.
-fn flattened(forms: Vec<(super::ParameterId, Form)>) -> Result<Vec<Tensor>, PrivateError> {
+fn flattened(forms: Vec<(super::ParameterId, GradientForm)>) -> Result<Vec<Tensor>, PrivateError> {
     let mut all = Vec::new();
     for (_, form) in forms {
         let parts = match form {
-            Form::Outer { left, right } => vec![left, right],
-            Form::Table { values, .. } | Form::Vector { values } => vec![values],
+            GradientForm::Outer { left, right } => vec![left, right],
+            GradientForm::Table { values, .. } | GradientForm::Vector { values } => vec![values],
         };
         for part in parts {
             all.push(part.f_flatten(1, -1)?);

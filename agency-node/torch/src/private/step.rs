@@ -4,7 +4,7 @@
 //!
 //! * **Units are rows**: one backward pass for all units of a microbatch, which has one fixed shape. That neither the
 //!   other rows nor its place among them change a row's bits is a property of the machine's kernels, which
-//!   [`independence`](super::independence) tests.
+//!   [`probe_independence`](super::probe_independence) tests.
 //! * **Units are persons**: each person's gradient by itself, in microbatches of that person's rows alone, so that no
 //!   other person is ever in the same tensor. It is one ordinary backward pass and costs what training without privacy
 //!   costs.
@@ -20,7 +20,7 @@ use super::kernels::{add_row, squared_norm};
 use super::sums::Sums;
 use super::{Network, Parameters, PrivateError, Tape};
 use crate::inputs::Inputs;
-use crate::workers::{fold, total};
+use crate::workers::{fold, sum_vectors};
 
 /// The sum over units of their gradients, each clipped in L2 (Abadi et al. 2016, Algorithm 1, before the noise), with
 /// `microbatch` rows computed at a time. Exact zeros for no rows. Persons need a network in f32.
@@ -37,17 +37,17 @@ pub fn clipped_sum(
     if microbatch == 0 {
         return Err(PrivateError::Examples("the microbatch size is zero".into()));
     }
-    let sums = if inputs.units().is_some() { by_person } else { by_row };
+    let sums = if inputs.units().is_some() { sum_by_person } else { sum_by_row };
     let parts = sums(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
     let non_finite = parts.iter().map(|part| part.non_finite).sum();
-    let within = parts.iter().map(|part| part.within).sum();
-    let sum = total(parts.into_iter().map(|part| part.sum).collect());
-    Ok(ClippedSum { sum, non_finite, within })
+    let unclipped = parts.iter().map(|part| part.unclipped).sum();
+    let sum = sum_vectors(parts.into_iter().map(|part| part.sum).collect());
+    Ok(ClippedSum { sum, non_finite, unclipped })
 }
 
 /// Returns each thread's sum with per-row clipping. Every microbatch is padded to the same shape, so that no kernel
 /// depends on the sample size.
-fn by_row(
+fn sum_by_row(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &Inputs,
@@ -56,26 +56,27 @@ fn by_row(
 ) -> Result<Vec<ClippedSum>, PrivateError> {
     let start = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
     let (dimension, count) = (parameters.dimension(), inputs.len().div_ceil(rows));
-    let parts = fold(dimension, count, start, |(parameters, sums, non_finite, within), number| {
-        let start = number * rows;
-        let real = rows.min(inputs.len() - start);
-        let tensors = inputs.tensors(start, start + real, rows, parameters.device())?;
-        gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, squared| {
-            // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
-            if row >= real {
-                return None;
-            }
-            let bad = inputs.is_bad(start + row);
-            let weight = if bad { None } else { weighting.factor(squared) };
-            *non_finite += usize::from(weight.is_none());
-            *within += usize::from(weight == Some(1.0));
-            weight
-        })
-    })?;
-    let part = |(_, sums, non_finite, within): (_, Sums, _, _)| ClippedSum {
+    let parts =
+        fold(dimension, count, start, |(parameters, sums, non_finite, unclipped), number| {
+            let start = number * rows;
+            let real = rows.min(inputs.len() - start);
+            let tensors = inputs.tensors(start, start + real, rows, parameters.device())?;
+            gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, squared| {
+                // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
+                if row >= real {
+                    return None;
+                }
+                let bad = inputs.is_bad(start + row);
+                let weight = if bad { None } else { weighting.factor(squared) };
+                *non_finite += usize::from(weight.is_none());
+                *unclipped += usize::from(weight == Some(1.0));
+                weight
+            })
+        })?;
+    let part = |(_, sums, non_finite, unclipped): (_, Sums, _, _)| ClippedSum {
         sum: sums.into_flat(),
         non_finite,
-        within,
+        unclipped,
     };
     Ok(parts.into_iter().map(part).collect())
 }
@@ -84,7 +85,7 @@ fn by_row(
 ///
 /// The sum over units has one term a unit, each rounded once from a gradient that depends on that
 /// unit alone, so `tributary_training::numerics::float_error` bounds it.
-fn by_person(
+fn sum_by_person(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &Inputs,
@@ -101,38 +102,42 @@ fn by_person(
     };
     let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(person).collect();
     let start = || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
-    let parts = fold(dimension, persons.len(), start, |(parameters, out, own), number| {
-        let rows = persons[number].clone();
-        let factor = match rows.clone().any(|row| inputs.is_bad(row)) {
-            true => None,
-            false => {
-                own.fill(0.0);
-                for first in rows.clone().step_by(microbatch) {
-                    let rows = first..rows.end.min(first + microbatch);
-                    read_gradient(network, parameters, inputs, rows, |first, values| {
-                        own[first..].iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
-                    })?;
+    let parts =
+        fold(dimension, persons.len(), start, |(parameters, out, person_gradient), number| {
+            let rows = persons[number].clone();
+            let factor = match rows.clone().any(|row| inputs.is_bad(row)) {
+                true => None,
+                false => {
+                    person_gradient.fill(0.0);
+                    for first in rows.clone().step_by(microbatch) {
+                        let rows = first..rows.end.min(first + microbatch);
+                        read_gradient(network, parameters, inputs, rows, |first, values| {
+                            person_gradient[first..]
+                                .iter_mut()
+                                .zip(values)
+                                .for_each(|(sum, v)| *sum += v);
+                        })?;
+                    }
+                    weighting.factor(squared_norm(person_gradient) * rounding)
                 }
-                weighting.factor(squared_norm(own) * rounding)
+            };
+            match factor {
+                Some(factor) => add_row(person_gradient, factor, &mut out.sum),
+                None => out.non_finite += 1,
             }
-        };
-        match factor {
-            Some(factor) => add_row(own, factor, &mut out.sum),
-            None => out.non_finite += 1,
-        }
-        out.within += usize::from(factor == Some(1.0));
-        Ok::<_, PrivateError>(())
-    })?;
+            out.unclipped += usize::from(factor == Some(1.0));
+            Ok::<_, PrivateError>(())
+        })?;
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
 }
 
-/// Computes the gradient of `rows`, and calls `with` with each parameter's flat offset and gradient values.
+/// Computes the gradient of `rows`, and calls `visit` with each parameter's flat offset and gradient values.
 pub(crate) fn read_gradient(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &Inputs,
     rows: Range<usize>,
-    mut with: impl FnMut(usize, &[f32]),
+    mut visit: impl FnMut(usize, &[f32]),
 ) -> Result<(), PrivateError> {
     let tensors = inputs.tensors(rows.start, rows.end, rows.len(), parameters.device())?;
     let (mut first, mut values) = (0, Vec::new());
@@ -140,7 +145,7 @@ pub(crate) fn read_gradient(
         let length = gradient.numel();
         values.resize(length, 0.0);
         gradient.f_copy_data(&mut values, length)?;
-        with(first, &values);
+        visit(first, &values);
         first += length;
     }
     Ok(())
@@ -188,13 +193,13 @@ pub fn float_error(max_units: usize) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tributary_training::batch::GROUP;
+    use tributary_training::batch::SUM_GROUP_ROWS;
     use tributary_training::table_float_error;
 
     #[test]
     fn the_float_bound_is_what_every_plan_allows_for() {
         assert!(float_error(10_000) < 1e-7 && float_error(1) > 0.0);
         // A node sums one group per call, and its error bound must cover that of the call.
-        assert!(float_error(GROUP) <= table_float_error(GROUP));
+        assert!(float_error(SUM_GROUP_ROWS) <= table_float_error(SUM_GROUP_ROWS));
     }
 }

@@ -9,7 +9,7 @@ use super::{ParameterId, Parameters};
 #[derive(Debug)]
 pub(crate) struct Sums {
     values: Vec<f64>,
-    places: BTreeMap<ParameterId, Range<usize>>,
+    ranges: BTreeMap<ParameterId, Range<usize>>,
 }
 
 impl Sums {
@@ -20,13 +20,13 @@ impl Sums {
             end += value.numel();
             (id, start..end)
         };
-        let places = parameters.trainable().map(&mut place).collect();
-        Self { values: vec![0.0; end], places }
+        let ranges = parameters.trainable().map(&mut place).collect();
+        Self { values: vec![0.0; end], ranges }
     }
 
     /// Returns a parameter's slice, which is empty if the parameter is frozen.
-    pub(crate) fn of(&mut self, id: ParameterId) -> &mut [f64] {
-        let place = self.places.get(&id).cloned().unwrap_or_default();
+    pub(crate) fn slice_mut(&mut self, id: ParameterId) -> &mut [f64] {
+        let place = self.ranges.get(&id).cloned().unwrap_or_default();
         self.values.get_mut(place).unwrap_or_default()
     }
 

@@ -7,7 +7,7 @@ use tch::Tensor;
 
 use super::ops::{Op, affine, conv, convolution, embedding, linear};
 use super::{ParameterId, Parameters, PrivateError};
-use crate::kept::Kept;
+use crate::frozen_cache::FrozenCache;
 
 /// The interface that private training requires of a network.
 pub trait Network: Sync {
@@ -19,7 +19,7 @@ pub trait Network: Sync {
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError>;
 
     /// The cache of its frozen part's outputs, if it has such a part.
-    fn cache(&self) -> Option<&Kept> {
+    fn cache(&self) -> Option<&FrozenCache> {
         None
     }
 }
@@ -35,7 +35,7 @@ enum Mode {
 }
 
 /// A recorded operation with its parameters, input and pre-activation.
-pub(crate) struct Record {
+pub(crate) struct RecordedOp {
     pub(crate) op: Op,
     pub(crate) weight: Option<ParameterId>,
     pub(crate) bias: Option<ParameterId>,
@@ -48,7 +48,7 @@ pub struct Tape<'a> {
     parameters: &'a Parameters,
     rows: i64,
     mode: Mode,
-    records: Vec<Record>,
+    records: Vec<RecordedOp>,
 }
 
 impl<'a> Tape<'a> {
@@ -213,7 +213,11 @@ impl<'a> Tape<'a> {
     ///
     /// # Errors
     /// A failure of libtorch.
-    pub fn copies(&mut self, weight: ParameterId, rows: i64) -> Result<Tensor, PrivateError> {
+    pub fn broadcast_parameter(
+        &mut self,
+        weight: ParameterId,
+        rows: i64,
+    ) -> Result<Tensor, PrivateError> {
         let value = self.value(weight)?;
         let size: Vec<i64> = [rows].into_iter().chain(value.size()).collect();
         let output = value.f_unsqueeze(0)?.f_expand(size, false)?;
@@ -222,7 +226,7 @@ impl<'a> Tape<'a> {
     }
 
     /// Returns the recorded operations in execution order.
-    pub(crate) fn into_records(self) -> Vec<Record> {
+    pub(crate) fn into_records(self) -> Vec<RecordedOp> {
         self.records
     }
 
@@ -276,7 +280,7 @@ impl<'a> Tape<'a> {
             let _ = output.f_set_requires_grad(true)?;
         }
         let (input, output) = (input.f_detach()?, output.shallow_clone());
-        self.records.push(Record { op, weight, bias, input, output });
+        self.records.push(RecordedOp { op, weight, bias, input, output });
         Ok(())
     }
 }

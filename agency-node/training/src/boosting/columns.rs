@@ -32,7 +32,7 @@ pub(super) fn columns(data: &DataSpec) -> Vec<Column> {
         next += bins(values);
         Column { values, bins: start..next }
     };
-    Trees::columns_of(data).into_iter().map(column).collect()
+    Trees::column_cardinalities(data).into_iter().map(column).collect()
 }
 
 impl Column {
@@ -44,7 +44,7 @@ impl Column {
 
 impl Bins {
     /// Bins all records of `sources`.
-    pub(super) fn of(columns: &[Column], sources: &[Source<'_>]) -> Self {
+    pub(super) fn from_sources(columns: &[Column], sources: &[Source<'_>]) -> Self {
         let mut cells = Vec::new();
         for Source { dataset, rows } in sources {
             let table = dataset.columns();

@@ -15,25 +15,25 @@ use tributary_job::spec::DataSpec;
 use crate::local::Source;
 use crate::scoring::amounts;
 use crate::scoring::evaluation::Evaluation;
-use crate::survival::times::Times;
+use crate::survival::times::SurvivalTimes;
 use crate::trainer::EventLosses;
 use columns::{Bins, Column, columns};
 pub use target::Target;
-use tree::{Grown, Tree};
+use tree::{Tree, TreeBuilder};
 use tributary_data::dataset::Dataset;
 
 /// Maximum number of trees per output.
-const MOST_TREES: usize = 1000;
+const MAX_TREES: usize = 1000;
 /// Hyperparameters for models with one output.
-const ONE: Pace = Pace { rate: 0.1, patience: 20, records: 32_768 };
+const SINGLE_OUTPUT: Hyperparameters = Hyperparameters { rate: 0.1, patience: 20, records: 32_768 };
 /// Hyperparameters for models with several outputs. Each output has its own trees, so these trade a little quality for
 /// speed.
-const SEVERAL: Pace = Pace { rate: 0.3, patience: 10, records: 16_384 };
+const MULTI_OUTPUT: Hyperparameters = Hyperparameters { rate: 0.3, patience: 10, records: 16_384 };
 /// Maximum number of features. Wider tables, such as images, train slowly and gain little from trees.
-const MOST_COLUMNS: usize = 256;
+const MAX_COLUMNS: usize = 256;
 
 /// Hyperparameters of boosting.
-struct Pace {
+struct Hyperparameters {
     /// Learning rate, which scales the leaf values.
     rate: f64,
     /// Number of rounds without a lower validation loss after which training stops.
@@ -46,16 +46,16 @@ struct Pace {
 #[derive(Debug)]
 enum Labels {
     /// The values of the label column.
-    Own,
+    Column,
     /// Survival times, with their baseline hazard.
-    Times(Times, Vec<f32>),
+    Times(SurvivalTimes, Vec<f32>),
 }
 
 /// A trained model.
 #[derive(Debug)]
 pub struct BoostedTrees {
     target: Target,
-    learned: Labels,
+    label_source: Labels,
     columns: Vec<Column>,
     /// Scores before the first tree, one for each output.
     base: Vec<f32>,
@@ -71,64 +71,73 @@ impl BoostedTrees {
     /// [`Target`], or an empty training or validation set.
     pub fn fit(
         (spec, intervals): (&DataSpec, &[f64]),
-        fitted: &[Source<'_>],
-        aside: &[Source<'_>],
+        training: &[Source<'_>],
+        validation: &[Source<'_>],
         seed: u64,
     ) -> Option<Self> {
-        let target = Target::of(spec)?;
+        let target = Target::from_spec(spec)?;
         let columns = columns(spec);
-        let learned = match Times::new(intervals) {
+        let label_source = match SurvivalTimes::new(intervals) {
             Some(times) => {
-                let baseline = times.baseline(&labels(fitted));
+                let baseline = times.baseline(&labels(training));
                 Labels::Times(times, baseline)
             }
             None if spec.label.duration.is_some() => return None,
-            None => Labels::Own,
+            None => Labels::Column,
         };
-        let (labels, others) = (learned.of(fitted), learned.of(aside));
-        if columns.len() > MOST_COLUMNS || labels.is_empty() || others.is_empty() {
+        let (labels, validation_labels) =
+            (label_source.targets(training), label_source.targets(validation));
+        if columns.len() > MAX_COLUMNS || labels.is_empty() || validation_labels.is_empty() {
             return None;
         }
-        let (bins, bins_aside) = (Bins::of(&columns, fitted), Bins::of(&columns, aside));
-        let offsets = [fitted, aside].map(|records| learned.offsets(records));
+        let (bins, validation_bins) =
+            (Bins::from_sources(&columns, training), Bins::from_sources(&columns, validation));
+        let offsets = [training, validation].map(|records| label_source.offsets(records));
         let exposure = offsets[0].iter().map(|offset| f64::from(*offset).exp()).sum();
-        let (base, outputs) = (target.base(&labels, exposure), target.outputs());
-        let (mut scores, mut ahead) = (start(&base, &offsets[0]), start(&base, &offsets[1]));
+        let (base, outputs) = (target.base_scores(&labels, exposure), target.outputs());
+        let (mut scores, mut validation_scores) =
+            (initial_scores(&base, &offsets[0]), initial_scores(&base, &offsets[1]));
         let mut model =
-            Self { target, learned, columns, base, trees: Vec::new(), loss: f64::INFINITY };
-        let Pace { rate, patience, records } = if outputs > 1 { SEVERAL } else { ONE };
+            Self { target, label_source, columns, base, trees: Vec::new(), loss: f64::INFINITY };
+        let Hyperparameters { rate, patience, records } =
+            if outputs > 1 { MULTI_OUTPUT } else { SINGLE_OUTPUT };
         let share = records as f64 / labels.len() as f64;
         let (mut rng, mut best) = (ChaCha20Rng::seed_from_u64(seed), 0);
         let (mut means, mut gradients) = (Vec::new(), Vec::new());
-        for round in 0..=MOST_TREES {
-            target.means(&ahead, &mut means);
-            let loss = target.loss(&means, &others).filter(|loss| loss.is_finite())?;
+        for round in 0..=MAX_TREES {
+            target.means(&validation_scores, &mut means);
+            let loss = target.loss(&means, &validation_labels).filter(|loss| loss.is_finite())?;
             if loss < model.loss {
                 (model.loss, best) = (loss, round);
             } else if round >= best + patience {
                 break;
             }
-            let mut drawn: Vec<u32> = (0..labels.len() as u32).collect();
+            let mut sampled_rows: Vec<u32> = (0..labels.len() as u32).collect();
             if share < 1.0 {
-                drawn.retain(|_| f64::from(rng.next_u32()) < share * f64::from(u32::MAX));
+                sampled_rows.retain(|_| f64::from(rng.next_u32()) < share * f64::from(u32::MAX));
             }
             target.means(&scores, &mut means);
             for output in 0..outputs {
                 target.gradients(&means, &labels, output, &mut gradients);
                 let (columns, gradients) = (&model.columns[..], &gradients[..]);
-                let tree = Tree::grow(Grown { columns, bins: &bins, gradients, rate }, &mut drawn);
-                tree.add(&bins, &mut scores, (output, outputs));
-                tree.add(&bins_aside, &mut ahead, (output, outputs));
+                let tree = Tree::grow(
+                    TreeBuilder { columns, bins: &bins, gradients, rate },
+                    &mut sampled_rows,
+                );
+                tree.add_to_scores(&bins, &mut scores, (output, outputs));
+                tree.add_to_scores(&validation_bins, &mut validation_scores, (output, outputs));
                 model.trees.push(tree);
             }
         }
         model.trees.truncate(best * outputs);
-        if let Labels::Times(..) = model.learned {
+        if let Labels::Times(..) = model.label_source {
             // Report the same loss as other survival models, not the Poisson deviance.
-            let rows = aside.iter().map(|source| model.events(source.dataset, source.rows));
+            let rows = validation
+                .iter()
+                .map(|source| model.evaluate_survival(source.dataset, source.rows));
             let all: Vec<Evaluation> = rows.collect();
-            let lost = all.iter().map(|own| own.log_loss.unwrap_or(0.0) * own.records as f64);
-            model.loss = lost.sum::<f64>() / others.len() as f64;
+            let losses = all.iter().map(|own| own.log_loss.unwrap_or(0.0) * own.records as f64);
+            model.loss = losses.sum::<f64>() / validation_labels.len() as f64;
         }
         Some(model)
     }
@@ -140,41 +149,43 @@ impl BoostedTrees {
 
     /// Evaluates the model on the given rows.
     pub fn evaluate(&self, dataset: &Dataset, rows: &[u32]) -> Evaluation {
-        if let Labels::Times(..) = self.learned {
-            return self.events(dataset, rows);
+        if let Labels::Times(..) = self.label_source {
+            return self.evaluate_survival(dataset, rows);
         }
         let records = [Source { dataset, rows }];
-        let scores = self.scores(&records, &self.learned.offsets(&records));
+        let scores = self.scores(&records, &self.label_source.offsets(&records));
         let (mut means, outputs) = (Vec::new(), self.target.outputs());
         self.target.means(&scores, &mut means);
         match self.target {
             Target::Binary | Target::Classes(_) => {
-                Evaluation::of(&means, outputs, &labels(&records))
+                Evaluation::from_probabilities(&means, outputs, &labels(&records))
             }
             Target::Number | Target::Count => {
-                let said = means.into_iter().map(f64::from).collect();
-                amounts::evaluate_answers(dataset, rows, said)
+                let predictions = means.into_iter().map(f64::from).collect();
+                amounts::evaluate_predictions(dataset, rows, predictions)
             }
         }
     }
 
     /// Evaluates a survival model on the given rows.
-    fn events(&self, dataset: &Dataset, rows: &[u32]) -> Evaluation {
-        let Labels::Times(times, baseline) = &self.learned else { return Evaluation::default() };
+    fn evaluate_survival(&self, dataset: &Dataset, rows: &[u32]) -> Evaluation {
+        let Labels::Times(times, baseline) = &self.label_source else {
+            return Evaluation::default();
+        };
         let outputs = self.scores(&[Source { dataset, rows }], &vec![0.0; rows.len()]);
         let (labels, mut total) = (dataset.labels(rows), EventLosses::default());
         for record in outputs.iter().copied().zip(labels.iter().copied()) {
             times.add_loss(baseline, record, &mut total);
         }
-        Evaluation::of_events(&total, &outputs, &labels)
+        Evaluation::from_event_losses(&total, &outputs, &labels)
     }
 
     fn scores(&self, records: &[Source<'_>], offsets: &[f32]) -> Vec<f32> {
-        let mut scores = start(&self.base, offsets);
-        let bins = Bins::of(&self.columns, records);
+        let mut scores = initial_scores(&self.base, offsets);
+        let bins = Bins::from_sources(&self.columns, records);
         let outputs = self.target.outputs();
         for (at, tree) in self.trees.iter().enumerate() {
-            tree.add(&bins, &mut scores, (at % outputs, outputs));
+            tree.add_to_scores(&bins, &mut scores, (at % outputs, outputs));
         }
         scores
     }
@@ -182,11 +193,11 @@ impl BoostedTrees {
 
 impl Labels {
     /// Returns the records' labels in the encoding of [`Target`].
-    fn of(&self, sources: &[Source<'_>]) -> Vec<f32> {
+    fn targets(&self, sources: &[Source<'_>]) -> Vec<f32> {
         match self {
-            Self::Own => labels(sources),
+            Self::Column => labels(sources),
             Self::Times(times, baseline) => {
-                times.learned(baseline, &labels(sources)).into_iter().step_by(2).collect()
+                times.training_labels(baseline, &labels(sources)).into_iter().step_by(2).collect()
             }
         }
     }
@@ -199,16 +210,19 @@ impl Labels {
             None => vec![0.0; rows.len()],
         };
         match self {
-            Self::Own => sources.iter().flat_map(exposures).collect(),
-            Self::Times(times, baseline) => {
-                times.learned(baseline, &labels(sources)).into_iter().skip(1).step_by(2).collect()
-            }
+            Self::Column => sources.iter().flat_map(exposures).collect(),
+            Self::Times(times, baseline) => times
+                .training_labels(baseline, &labels(sources))
+                .into_iter()
+                .skip(1)
+                .step_by(2)
+                .collect(),
         }
     }
 }
 
 /// The scores of records before the first tree.
-fn start(base: &[f32], offsets: &[f32]) -> Vec<f32> {
+fn initial_scores(base: &[f32], offsets: &[f32]) -> Vec<f32> {
     offsets.iter().flat_map(|offset| base.iter().map(move |score| score + offset)).collect()
 }
 

@@ -10,7 +10,7 @@ use crate::numerics::softmax::{class, softmax};
 use crate::scoring::metrics;
 
 /// Lower bound on a record's second derivative, which prevents division by zero in a leaf.
-const LEAST_CURVATURE: f32 = 1e-6;
+const MIN_CURVATURE: f32 = 1e-6;
 
 /// A kind of label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum Target {
 
 impl Target {
     /// Returns the target of a job's data, or `None` for texts and unlabelled data.
-    pub fn of(spec: &DataSpec) -> Option<Self> {
+    pub fn from_spec(spec: &DataSpec) -> Option<Self> {
         match &spec.label.values {
             _ if spec.text.is_some() => None,
             _ if spec.label.duration.is_some() => Some(Self::Count),
@@ -49,7 +49,7 @@ impl Target {
 
     /// Returns the best constant scores. A pseudo-count of 0.5 per label keeps them finite. `exposure` is the total
     /// exposure of a count target.
-    pub(super) fn base(self, labels: &[f32], exposure: f64) -> Vec<f32> {
+    pub(super) fn base_scores(self, labels: &[f32], exposure: f64) -> Vec<f32> {
         let sum = || labels.iter().copied().map(f64::from).sum::<f64>();
         let count = |label: f32| labels.iter().filter(|own| **own == label).count() as f64 + 0.5;
         match self {
@@ -90,13 +90,13 @@ impl Target {
             let (wanted, curvature) = match self {
                 Self::Binary => (*label, mean * (1.0 - mean)),
                 Self::Classes(classes) => {
-                    let is_own = class(*label, classes) == Some(output);
-                    (f32::from(is_own), 2.0 * mean * (1.0 - mean))
+                    let is_true_class = class(*label, classes) == Some(output);
+                    (f32::from(is_true_class), 2.0 * mean * (1.0 - mean))
                 }
                 Self::Number => (*label, 1.0),
                 Self::Count => (*label, mean),
             };
-            [mean - wanted, curvature.max(LEAST_CURVATURE)]
+            [mean - wanted, curvature.max(MIN_CURVATURE)]
         }));
     }
 
@@ -106,13 +106,13 @@ impl Target {
         match self {
             Self::Binary => metrics::log_loss(means, labels),
             Self::Classes(classes) => metrics::class_log_loss(means, classes, labels),
-            Self::Number => mean_of(means, labels, |mean, label| (mean - label).powi(2)),
-            Self::Count => mean_of(means, labels, |mean, label| deviance(label, mean)),
+            Self::Number => mean_loss(means, labels, |mean, label| (mean - label).powi(2)),
+            Self::Count => mean_loss(means, labels, |mean, label| deviance(label, mean)),
         }
     }
 }
 
-fn mean_of(means: &[f32], labels: &[f32], loss: impl Fn(f64, f64) -> f64) -> Option<f64> {
+fn mean_loss(means: &[f32], labels: &[f32], loss: impl Fn(f64, f64) -> f64) -> Option<f64> {
     let losses =
         means.iter().zip(labels).map(|(mean, label)| loss((*mean).into(), (*label).into()));
     (!labels.is_empty()).then(|| losses.sum::<f64>() / labels.len() as f64)

@@ -7,18 +7,18 @@ const DEPTH: usize = 5;
 /// L2 regularisation, added to a leaf's sum of second derivatives.
 const LAMBDA: f64 = 5.0;
 /// Minimum sum of second derivatives in a leaf.
-const LEAST: f64 = 1.0;
+const MIN_CHILD_WEIGHT: f64 = 1.0;
 /// Extra regularisation for categorical splits, which overfit more easily than thresholds do.
-const SMOOTH: f64 = 10.0;
+const CATEGORY_SMOOTHING: f64 = 10.0;
 /// A bin's sum of second derivatives below this value is treated as rounding error.
-const NOTHING: f64 = 1e-7;
+const CURVATURE_TOLERANCE: f64 = 1e-7;
 
 /// Sums of first and second derivatives.
 type Sums = [f64; 2];
 
 /// The inputs for growing a tree.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Grown<'a> {
+pub(super) struct TreeBuilder<'a> {
     pub(super) columns: &'a [Column],
     pub(super) bins: &'a Bins,
     /// First and second derivative of each record's loss.
@@ -41,26 +41,31 @@ pub(super) enum Tree {
 
 impl Tree {
     /// Grows a tree on `records`, and reorders them.
-    pub(super) fn grow(from: Grown<'_>, records: &mut [u32]) -> Self {
-        from.tree(records, from.sums(records), DEPTH)
+    pub(super) fn grow(builder: TreeBuilder<'_>, records: &mut [u32]) -> Self {
+        builder.grow_subtree(records, builder.histogram(records), DEPTH)
     }
 
     /// Adds the tree's prediction to each record's score `output`.
-    pub(super) fn add(&self, bins: &Bins, scores: &mut [f32], (output, outputs): (usize, usize)) {
+    pub(super) fn add_to_scores(
+        &self,
+        bins: &Bins,
+        scores: &mut [f32],
+        (output, outputs): (usize, usize),
+    ) {
         for (row, scores) in scores.chunks_exact_mut(outputs).enumerate() {
             let (mut part, row) = (self, bins.row(row));
             while let Self::Split { column, first, children } = part {
                 part = &children[usize::from(!first[usize::from(row[*column])])];
             }
-            if let Self::Leaf(answer) = part {
-                scores[output] += answer;
+            if let Self::Leaf(leaf_value) = part {
+                scores[output] += leaf_value;
             }
         }
     }
 }
 
-impl Grown<'_> {
-    fn tree(self, records: &mut [u32], sums: Vec<Sums>, depth: usize) -> Tree {
+impl TreeBuilder<'_> {
+    fn grow_subtree(self, records: &mut [u32], sums: Vec<Sums>, depth: usize) -> Tree {
         let split = if depth > 0 { self.best_split(&sums) } else { None };
         let Some((column, first)) = split else {
             let [gradient, curvature] =
@@ -74,22 +79,25 @@ impl Grown<'_> {
                 count += 1;
             }
         }
-        let (ones, others) = records.split_at_mut(count);
+        let (first_rows, second_rows) = records.split_at_mut(count);
         // The larger child's histogram is the parent's minus the smaller child's.
-        let is_smaller = ones.len() < others.len();
-        let smaller = self.sums(if is_smaller { ones } else { others });
+        let is_smaller = first_rows.len() < second_rows.len();
+        let smaller = self.histogram(if is_smaller { first_rows } else { second_rows });
         let less = |(sum, less): (&Sums, &Sums)| match sum[1] - less[1] {
-            curvature @ NOTHING.. => [sum[0] - less[0], curvature],
+            curvature @ CURVATURE_TOLERANCE.. => [sum[0] - less[0], curvature],
             _ => [0.0; 2],
         };
         let larger: Vec<Sums> = sums.iter().zip(&smaller).map(less).collect();
         let (one, other) = if is_smaller { (smaller, larger) } else { (larger, smaller) };
-        let children = [self.tree(ones, one, depth - 1), self.tree(others, other, depth - 1)];
+        let children = [
+            self.grow_subtree(first_rows, one, depth - 1),
+            self.grow_subtree(second_rows, other, depth - 1),
+        ];
         Tree::Split { column, first, children: Box::new(children) }
     }
 
     /// Returns the gradient histogram of `records` over the bins of all columns.
-    fn sums(self, records: &[u32]) -> Vec<Sums> {
+    fn histogram(self, records: &[u32]) -> Vec<Sums> {
         let starts: Vec<usize> = self.columns.iter().map(|column| column.bins.start).collect();
         let mut sums = vec![[0.0; 2]; self.columns.last().map_or(0, |column| column.bins.end)];
         for record in records {
@@ -109,9 +117,10 @@ impl Grown<'_> {
         let (mut best, mut found) = (0.0, None);
         for (at, column) in self.columns.iter().enumerate() {
             let (sums, ordered) = (&sums[column.bins.clone()], column.is_ordered());
-            let (all, mean) = (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + SMOOTH));
+            let (all, mean) =
+                (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + CATEGORY_SMOOTHING));
             // With two categories there is no subset to choose.
-            let smooth = if ordered || sums.len() <= 3 { 0.0 } else { SMOOTH };
+            let smooth = if ordered || sums.len() <= 3 { 0.0 } else { CATEGORY_SMOOTHING };
             let gain = |[g, h]: Sums, more: f64| g * g / (h + LAMBDA + more);
             let mut order: Vec<usize> = (0..sums.len()).filter(|bin| sums[*bin][1] > 0.0).collect();
             if !ordered {
@@ -127,7 +136,7 @@ impl Grown<'_> {
                     one = [one[0] + sums[*bin][0], one[1] + sums[*bin][1]];
                     let other = [all[0] - one[0], all[1] - one[1]];
                     let gained = gain(one, smooth) + gain(other, smooth) - gain(all, 0.0);
-                    if one[1] >= LEAST && other[1] >= LEAST && gained > best {
+                    if one[1] >= MIN_CHILD_WEIGHT && other[1] >= MIN_CHILD_WEIGHT && gained > best {
                         (best, found) =
                             (gained, Some((at, order[..=count].to_vec(), one[1] > other[1])));
                     }
@@ -135,7 +144,7 @@ impl Grown<'_> {
                 order.rotate_right(turns);
             }
         }
-        let (at, chosen, most) = found?;
+        let (at, chosen, first_is_larger) = found?;
         let (sums, ordered) = (&sums[self.columns[at].bins.clone()], self.columns[at].is_ordered());
         let missing = sums.len() - 1;
         let last = chosen.iter().copied().filter(|bin| *bin != missing).max();
@@ -146,7 +155,7 @@ impl Grown<'_> {
                 if ordered && bin != missing {
                     last.is_some_and(|last| bin < last)
                 } else {
-                    most
+                    first_is_larger
                 }
             }
         };

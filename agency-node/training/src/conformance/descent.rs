@@ -1,19 +1,19 @@
 //! Checks that a trainer's built-in gradient descent agrees with its gradients.
 
-use super::Over;
+use super::SuiteConfig;
 use super::fixtures::cases;
 use crate::batch::{Batch, Rows};
 use crate::trainer::{Batches, TrainerError};
 
 /// Small consecutive batches, of which the last is partial.
-struct Few<'a> {
+struct SmallBatches<'a> {
     values: std::slice::Chunks<'a, f32>,
     labels: std::slice::Chunks<'a, f32>,
     width: usize,
 }
 
-impl Batches for Few<'_> {
-    fn most_rows(&self) -> usize {
+impl Batches for SmallBatches<'_> {
+    fn max_rows(&self) -> usize {
         7
     }
 
@@ -26,21 +26,21 @@ impl Batches for Few<'_> {
 }
 
 /// Compares four descent steps with steps along the mean of [`Trainer::gradient_sum`](crate::Trainer::gradient_sum).
-pub(super) fn leads_where_gradients_do(over: &Over<'_>) {
+pub(super) fn matches_gradient_steps(config: &SuiteConfig<'_>) {
     const RATE: f32 = 0.05;
-    for mut case in cases(over) {
+    for mut case in cases(config) {
         let records = case.random(26, 1.0, 8);
-        let few = || Few {
+        let small_batches = || SmallBatches {
             values: records.values.chunks(7 * records.width),
-            labels: records.labels.chunks(7 * records.each),
+            labels: records.labels.chunks(7 * records.label_width),
             width: records.width,
         };
         let mut found = case.parameters.clone();
-        if !case.trainer.descend(&mut found, RATE, &mut few()).expect("a descent") {
+        if !case.trainer.descend(&mut found, RATE, &mut small_batches()).expect("a descent") {
             assert_eq!(found, case.parameters, "nothing is done where it cannot be");
             continue;
         }
-        let (mut expected, mut batches) = (case.parameters.clone(), few());
+        let (mut expected, mut batches) = (case.parameters.clone(), small_batches());
         while let Some(batch) = batches.next().expect("a batch") {
             let sum = case.trainer.gradient_sum(&expected, &batch).expect("a gradient");
             for (value, sum) in expected.iter_mut().zip(&sum) {

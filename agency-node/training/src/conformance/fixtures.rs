@@ -5,8 +5,8 @@ use rand_core::{RngCore, SeedableRng};
 use tributary_job::ParameterLayout;
 use tributary_job::family::{Mlp, ModelSpec};
 
-use super::oracle::{Subject, Told};
-use super::{Model, Over};
+use super::oracle::{LabelKind, OracleModel};
+use super::{Model, SuiteConfig};
 use crate::batch::{Batch, MICROBATCH, Rows};
 use crate::trainer::{ClippedSum, Trainer};
 
@@ -17,7 +17,7 @@ pub(super) struct Case {
     pub(super) inputs: usize,
     pub(super) outputs: usize,
     pub(super) parameters: Vec<f32>,
-    pub(super) told: Told,
+    pub(super) label_kind: LabelKind,
 }
 
 /// Owned rows and labels.
@@ -27,7 +27,7 @@ pub(super) struct Records {
     pub(super) values: Vec<f32>,
     pub(super) labels: Vec<f32>,
     /// Number of values per label.
-    pub(super) each: usize,
+    pub(super) label_width: usize,
 }
 
 /// Logistic regression, one and two hidden layers, odd and even widths (small ones have kernels of
@@ -51,16 +51,17 @@ pub(super) fn perceptrons() -> Vec<Model> {
 }
 
 /// Every model with a trainer and its initial parameters.
-pub(super) fn cases(over: &Over<'_>) -> Vec<Case> {
-    over.models.iter().map(|model| case(over, model)).collect()
+pub(super) fn cases(config: &SuiteConfig<'_>) -> Vec<Case> {
+    config.models.iter().map(|model| case(config, model)).collect()
 }
 
 /// Builds a case with the model's initial parameters, or with synthetic ones if those cannot distinguish records.
-fn case(over: &Over<'_>, (model, inputs, outputs): &Model) -> Case {
-    let trainer = (over.make)(model, *inputs, *outputs);
-    let mut parameters = ParameterLayout::of(model, *inputs, *outputs).initial_parameters(11);
+fn case(config: &SuiteConfig<'_>, (model, inputs, outputs): &Model) -> Case {
+    let trainer = (config.make)(model, *inputs, *outputs);
+    let mut parameters =
+        ParameterLayout::from_model(model, *inputs, *outputs).initial_parameters(11);
     assert_eq!(trainer.dimension(), parameters.len(), "dimension of {model:?}");
-    if model.family().learns_times() {
+    if model.family().is_time_to_event() {
         let mut random = Random::new(11);
         parameters.fill_with(|| random.within(0.5));
     }
@@ -70,31 +71,39 @@ fn case(over: &Over<'_>, (model, inputs, outputs): &Model) -> Case {
         inputs: *inputs,
         outputs: *outputs,
         parameters,
-        told: over.told,
+        label_kind: config.label_kind,
     }
 }
 
 impl Case {
     /// Records for this model.
     pub(super) fn random(&self, count: usize, scale: f32, seed: u64) -> Records {
-        self.random_of(count, self.inputs, scale, seed)
+        self.random_with_width(count, self.inputs, scale, seed)
     }
 
     /// Records of any width: values uniform in `[-scale, scale]`, fair labels; times to an event run
     /// past the last interval.
-    pub(super) fn random_of(&self, count: usize, width: usize, scale: f32, seed: u64) -> Records {
+    pub(super) fn random_with_width(
+        &self,
+        count: usize,
+        width: usize,
+        scale: f32,
+        seed: u64,
+    ) -> Records {
         let mut random = Random::new(seed);
         let values = (0..count * width).map(|_| random.within(scale)).collect();
         let last = self.horizon();
-        let each = self.told.width();
-        let label = |at: usize| match (self.told, last) {
-            (Told::Classes | Told::Weighted(_), None) => random.below(self.outputs.max(2)) as f32,
+        let each = self.label_kind.width();
+        let label = |at: usize| match (self.label_kind, last) {
+            (LabelKind::Classes | LabelKind::Weighted(_), None) => {
+                random.below(self.outputs.max(2)) as f32
+            }
             (_, Some(last)) => random.within(last * 1.3),
             // A count label has two values: the scaled count, then the offset.
-            (Told::Count, None) if at.is_multiple_of(2) => random.below(5) as f32 / 4.0,
-            (Told::Count | Told::Number, None) => random.within(1.5),
+            (LabelKind::Count, None) if at.is_multiple_of(2) => random.below(5) as f32 / 4.0,
+            (LabelKind::Count | LabelKind::Number, None) => random.within(1.5),
         };
-        Records { width, values, labels: (0..count * each).map(label).collect(), each }
+        Records { width, values, labels: (0..count * each).map(label).collect(), label_width: each }
     }
 
     /// Returns the end of a survival model's last interval.
@@ -103,8 +112,8 @@ impl Case {
     }
 
     /// Returns the model's description for the oracle.
-    pub(super) fn subject(&self) -> Subject {
-        Subject::of(&self.model, self.inputs, self.outputs, self.told)
+    pub(super) fn subject(&self) -> OracleModel {
+        OracleModel::new(&self.model, self.inputs, self.outputs, self.label_kind)
     }
 
     /// Returns the gradient sum with per-unit clipping.
@@ -121,45 +130,45 @@ impl Case {
     }
 
     /// Number of predicted values per row.
-    pub(super) fn said(&self) -> usize {
+    pub(super) fn prediction_width(&self) -> usize {
         // For learned numeric inputs, the prediction is their error.
         self.outputs.max(1)
     }
 
     /// The bits of one row's prediction.
     pub(super) fn predicted_bits(&mut self, records: &Records, row: usize) -> Vec<u32> {
-        let outputs = self.said();
+        let outputs = self.prediction_width();
         let predicted = self.predict(records);
         predicted[row * outputs..(row + 1) * outputs].iter().map(|p| p.to_bits()).collect()
     }
 
     /// Records with an exactly zero gradient although every value is finite: the model is so sure of
     /// their labels that the probability of everything else is exactly 0.
-    pub(super) fn certain(&mut self, count: usize) -> Records {
-        if self.learns_numbers() {
+    pub(super) fn saturated_records(&mut self, count: usize) -> Records {
+        if self.predicts_row_values() {
             // A network without biases maps zero inputs to zero outputs.
             let zeros = self.constant(count, 0.0);
-            assert_eq!(norm(&self.clipped(&zeros, 1.0)), 0.0, "no difference, no gradient");
+            assert_eq!(norm(&self.clipped_sum(&zeros, 1.0)), 0.0, "no difference, no gradient");
             return zeros;
         }
         if self.horizon().is_some() {
             // Censored at time zero, so there is no follow-up.
             let mut nothing = self.random(count, 1.0, 9);
             nothing.labels.fill(-0.0);
-            assert_eq!(norm(&self.clipped(&nothing, 1.0)), 0.0, "no time, no gradient");
+            assert_eq!(norm(&self.clipped_sum(&nothing, 1.0)), 0.0, "no time, no gradient");
             return nothing;
         }
-        if self.told.width() > 1 {
+        if self.label_kind.width() > 1 {
             // A count of zero with an expected count of zero.
             let mut none = self.random(count, 1.0, 9);
             none.labels.chunks_mut(2).for_each(|label| label.copy_from_slice(&[0.0, -1e9]));
-            assert_eq!(norm(&self.clipped(&none, 1.0)), 0.0, "no exposure, no gradient");
+            assert_eq!(norm(&self.clipped_sum(&none, 1.0)), 0.0, "no exposure, no gradient");
             return none;
         }
-        if self.told == Told::Number {
+        if self.label_kind == LabelKind::Number {
             let mut right = self.random(count, 1.0, 9);
             right.labels = self.predict(&right);
-            assert_eq!(norm(&self.clipped(&right, 1.0)), 0.0, "no difference, no gradient");
+            assert_eq!(norm(&self.clipped_sum(&right, 1.0)), 0.0, "no difference, no gradient");
             return right;
         }
         let outputs = self.outputs;
@@ -175,22 +184,27 @@ impl Case {
         }
         let certain = pool.select(sure.into_iter().cycle().take(count));
         assert_eq!(certain.len(), count, "the fixture has certain records");
-        assert_eq!(norm(&self.clipped(&certain, 1.0)), 0.0, "certain records have no gradient");
+        assert_eq!(norm(&self.clipped_sum(&certain, 1.0)), 0.0, "certain records have no gradient");
         certain
     }
 
     /// Returns `count` rows filled with `value`.
     pub(super) fn constant(&self, count: usize, value: f32) -> Records {
-        let (width, each) = (self.inputs, self.told.width());
-        Records { width, values: vec![value; count * width], labels: vec![0.0; count * each], each }
+        let (width, each) = (self.inputs, self.label_kind.width());
+        Records {
+            width,
+            values: vec![value; count * width],
+            labels: vec![0.0; count * each],
+            label_width: each,
+        }
     }
 
-    pub(super) fn clipped(&mut self, records: &Records, clip: f64) -> Vec<f64> {
+    pub(super) fn clipped_sum(&mut self, records: &Records, clip: f64) -> Vec<f64> {
         let sum = self.trainer.clipped_gradient_sum(&self.parameters, &records.batch(), clip);
         sum.expect("a valid call").sum
     }
 
-    pub(super) fn plain(&mut self, records: &Records) -> Vec<f64> {
+    pub(super) fn unclipped_sum(&mut self, records: &Records) -> Vec<f64> {
         let sum = self.trainer.gradient_sum(&self.parameters, &records.batch());
         sum.expect("a valid call")
     }
@@ -198,31 +212,31 @@ impl Case {
     /// Probabilities, or the mean squared error of each row if the model predicts values of the row itself.
     pub(super) fn predict(&mut self, records: &Records) -> Vec<f32> {
         let rows = records.batch().rows();
-        if !self.learns_numbers() {
+        if !self.predicts_row_values() {
             return self.trainer.predict(&self.parameters, rows).expect("a valid call");
         }
         let losses = self.trainer.window_losses(&self.parameters, rows).expect("a valid call");
         losses.iter().map(|loss| (loss.nats / loss.tokens as f64) as f32).collect()
     }
 
-    fn learns_numbers(&self) -> bool {
+    fn predicts_row_values(&self) -> bool {
         self.model.family().learns_numbers()
     }
 }
 
 impl Records {
     pub(super) fn len(&self) -> usize {
-        self.labels.len() / self.each
+        self.labels.len() / self.label_width
     }
 
     /// The label of a record.
     pub(super) fn label(&self, i: usize) -> &[f32] {
-        &self.labels[i * self.each..(i + 1) * self.each]
+        &self.labels[i * self.label_width..(i + 1) * self.label_width]
     }
 
     /// Overwrites the first number of a record's label.
-    pub(super) fn tell(&mut self, i: usize, label: f32) {
-        self.labels[i * self.each] = label;
+    pub(super) fn set_label(&mut self, i: usize, label: f32) {
+        self.labels[i * self.label_width] = label;
     }
 
     pub(super) fn batch(&self) -> Batch<'_> {
@@ -237,7 +251,7 @@ impl Records {
     /// The records at these indices, in this order.
     pub(super) fn select(&self, places: impl IntoIterator<Item = usize>) -> Self {
         let (values, labels) = (Vec::new(), Vec::new());
-        let mut out = Self { width: self.width, values, labels, each: self.each };
+        let mut out = Self { width: self.width, values, labels, label_width: self.label_width };
         for i in places {
             out.values.extend_from_slice(self.row(i));
             out.labels.extend_from_slice(self.label(i));
@@ -246,9 +260,10 @@ impl Records {
     }
 
     /// Overwrites the record at `to` with one of another set.
-    pub(super) fn put(&mut self, to: usize, other: &Self, from: usize) {
+    pub(super) fn replace_record(&mut self, to: usize, other: &Self, from: usize) {
         self.values[to * self.width..(to + 1) * self.width].copy_from_slice(other.row(from));
-        self.labels[to * self.each..(to + 1) * self.each].copy_from_slice(other.label(from));
+        self.labels[to * self.label_width..(to + 1) * self.label_width]
+            .copy_from_slice(other.label(from));
     }
 }
 

@@ -1,17 +1,17 @@
 //! Checks the correctness of gradients, clipping and predictions.
 
-use super::Over;
+use super::SuiteConfig;
 use super::fixtures::{cases, distance, norm};
 use super::oracle;
 
 /// Compares up to 1,000 evenly spaced gradient coordinates with finite differences of an f64 loss.
-pub(super) fn match_finite_differences(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn match_finite_differences(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let records = case.random(4, 2.0, 1);
         let parameters: Vec<f64> = case.parameters.iter().map(|v| f64::from(*v)).collect();
         let stride = parameters.len().div_ceil(1000);
         for i in 0..records.len() {
-            let found = case.plain(&records.select([i]));
+            let found = case.unclipped_sum(&records.select([i]));
             let places = (0..parameters.len()).step_by(stride);
             let (row, label) = (records.row(i), records.label(i));
             for (at, expected) in oracle::gradient(&case.subject(), &parameters, row, label, places)
@@ -27,11 +27,11 @@ pub(super) fn match_finite_differences(over: &Over<'_>) {
 }
 
 /// Compares two microbatches with a naive per-record loop. About half of the records are clipped.
-pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let records = case.random(300, 2.0, 2);
         let gradients: Vec<Vec<f64>> =
-            (0..records.len()).map(|i| case.plain(&records.select([i]))).collect();
+            (0..records.len()).map(|i| case.unclipped_sum(&records.select([i]))).collect();
         let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
         norms.sort_by(f64::total_cmp);
         let clip = norms[norms.len() / 2];
@@ -44,26 +44,30 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(over: &Over<'_>) {
                 *p += g;
             }
         }
-        let found = case.clipped(&records, clip);
+        let found = case.clipped_sum(&records, clip);
         assert!(distance(&found, &expected) <= 1e-6 * norm(&expected), "clipped sum");
         assert!(distance(&found, &plain) > 1e-3 * norm(&plain), "clipping has an effect");
-        let found = case.plain(&records);
+        let found = case.unclipped_sum(&records);
         // A separate code path for unclipped sums may use an ordinary f32 backward pass.
-        let error = if over.one_way { 1e-9 } else { 1e-6 };
+        let error = if config.single_path { 1e-9 } else { 1e-6 };
         assert!(distance(&found, &plain) <= error * norm(&plain), "plain sum");
     }
 }
 
 /// Probabilities are the sigmoid or the softmax of the oracle's logits, over more than one
 /// microbatch; models that predict row values must match the oracle's errors.
-pub(super) fn prediction_is_the_forward_pass(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn prediction_is_the_forward_pass(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let records = case.random(270, 3.0, 3);
         let parameters: Vec<f64> = case.parameters.iter().map(|v| f64::from(*v)).collect();
         let found = case.predict(&records);
         assert_eq!(case.trainer.outputs(), case.outputs);
-        assert_eq!(found.len(), records.len() * case.said(), "one probability per row and class");
-        for (i, row) in found.chunks_exact(case.said()).enumerate() {
+        assert_eq!(
+            found.len(),
+            records.len() * case.prediction_width(),
+            "one probability per row and class"
+        );
+        for (i, row) in found.chunks_exact(case.prediction_width()).enumerate() {
             let expected = oracle::probabilities(&case.subject(), &parameters, records.row(i));
             for (p, expected) in row.iter().zip(expected) {
                 let error = (f64::from(*p) - expected).abs();

@@ -15,22 +15,22 @@ mod units;
 use tributary_job::spec::ModelSpec;
 
 use crate::trainer::Trainer;
-pub use oracle::Told;
+pub use oracle::LabelKind;
 
 /// Creates a trainer from a model specification, an input count and an output count.
-pub type Make<'a> = &'a dyn Fn(&ModelSpec, usize, usize) -> Box<dyn Trainer>;
+pub type MakeTrainer<'a> = &'a dyn Fn(&ModelSpec, usize, usize) -> Box<dyn Trainer>;
 
 /// A model to test: its specification, input count and output count.
 pub type Model = (ModelSpec, usize, usize);
 
 /// The configuration of one run of the suite.
-struct Over<'a> {
-    make: Make<'a>,
+struct SuiteConfig<'a> {
+    make: MakeTrainer<'a>,
     models: &'a [Model],
     /// Whether a one-record unit gives bit-identical results to a plain record.
-    one_way: bool,
+    single_path: bool,
     /// The type of the labels.
-    told: Told,
+    label_kind: LabelKind,
     /// Whether the oracle implements these models.
     has_oracle: bool,
 }
@@ -39,16 +39,22 @@ struct Over<'a> {
 ///
 /// # Panics
 /// If the trainer violates the contract. The message names the failed check.
-pub fn suite(make: Make<'_>) {
-    suite_over(make, &fixtures::perceptrons());
+pub fn suite(make: MakeTrainer<'_>) {
+    suite_for_models(make, &fixtures::perceptrons());
 }
 
 /// Runs every check over these models.
 ///
 /// # Panics
 /// As [`suite`].
-pub fn suite_over(make: Make<'_>, models: &[Model]) {
-    run(&Over { make, models, one_way: true, told: Told::Classes, has_oracle: true });
+pub fn suite_for_models(make: MakeTrainer<'_>, models: &[Model]) {
+    run(&SuiteConfig {
+        make,
+        models,
+        single_path: true,
+        label_kind: LabelKind::Classes,
+        has_oracle: true,
+    });
 }
 
 /// Runs every check on a trainer that has separate code paths for units and single records. One-record units may then
@@ -56,47 +62,59 @@ pub fn suite_over(make: Make<'_>, models: &[Model]) {
 ///
 /// # Panics
 /// As [`suite`].
-pub fn suite_of_two_ways(make: Make<'_>, models: &[Model]) {
-    run(&Over { make, models, one_way: false, told: Told::Classes, has_oracle: true });
+pub fn suite_with_separate_unit_path(make: MakeTrainer<'_>, models: &[Model]) {
+    run(&SuiteConfig {
+        make,
+        models,
+        single_path: false,
+        label_kind: LabelKind::Classes,
+        has_oracle: true,
+    });
 }
 
-/// As [`suite_of_two_ways`], but without the oracle comparisons, for models that read files.
+/// As [`suite_with_separate_unit_path`], but without the oracle comparisons, for models that read files.
 ///
 /// # Panics
 /// As [`suite`].
-pub fn suite_without_oracle(make: Make<'_>, models: &[Model]) {
-    run(&Over { make, models, one_way: false, told: Told::Classes, has_oracle: false });
+pub fn suite_without_oracle(make: MakeTrainer<'_>, models: &[Model]) {
+    run(&SuiteConfig {
+        make,
+        models,
+        single_path: false,
+        label_kind: LabelKind::Classes,
+        has_oracle: false,
+    });
 }
 
 /// Runs every check on single-output fully connected networks with the given label type.
 ///
 /// # Panics
 /// As [`suite`].
-pub fn suite_of_labels(make: Make<'_>, told: Told) {
+pub fn suite_for_labels(make: MakeTrainer<'_>, label_kind: LabelKind) {
     let models: Vec<_> = fixtures::perceptrons().into_iter().filter(|(_, _, n)| *n == 1).collect();
-    run(&Over { make, models: &models, one_way: true, told, has_oracle: true });
+    run(&SuiteConfig { make, models: &models, single_path: true, label_kind, has_oracle: true });
 }
 
-fn run(over: &Over<'_>) {
-    if over.has_oracle {
-        gradients::match_finite_differences(over);
-        gradients::clipped_sum_is_the_sum_of_clipped_gradients(over);
-        gradients::prediction_is_the_forward_pass(over);
+fn run(config: &SuiteConfig<'_>) {
+    if config.has_oracle {
+        gradients::match_finite_differences(config);
+        gradients::clipped_sum_is_the_sum_of_clipped_gradients(config);
+        gradients::prediction_is_the_forward_pass(config);
     }
-    descent::leads_where_gradients_do(over);
-    privacy::no_contribution_exceeds_the_clip_norm(over);
-    privacy::one_record_moves_the_sum_by_at_most_the_clip_norm(over);
-    privacy::bits_do_not_depend_on_the_company(over);
-    privacy::non_finite_records_contribute_exact_zeros(over);
-    robustness::padding_and_order_are_harmless(over);
-    robustness::an_empty_batch_is_exact_zeros(over);
-    robustness::wrong_shapes_are_refused(over);
-    robustness::calls_are_pure(over);
-    units::a_unit_is_clipped_by_the_norm_of_its_sum(over);
-    units::no_unit_exceeds_the_clip_norm(over);
-    units::one_unit_moves_the_sum_by_at_most_the_clip_norm(over);
-    units::bits_do_not_depend_on_other_units(over);
-    units::a_non_finite_record_takes_its_unit_along(over);
-    units::units_of_one_record_are_records(over);
-    units::labels_that_are_no_class_contribute_exact_zeros(over);
+    descent::matches_gradient_steps(config);
+    privacy::no_contribution_exceeds_the_clip_norm(config);
+    privacy::one_record_moves_the_sum_by_at_most_the_clip_norm(config);
+    privacy::bits_do_not_depend_on_other_records(config);
+    privacy::non_finite_records_contribute_exact_zeros(config);
+    robustness::padding_and_order_are_harmless(config);
+    robustness::an_empty_batch_is_exact_zeros(config);
+    robustness::wrong_shapes_are_refused(config);
+    robustness::calls_are_pure(config);
+    units::a_unit_is_clipped_by_the_norm_of_its_sum(config);
+    units::no_unit_exceeds_the_clip_norm(config);
+    units::one_unit_moves_the_sum_by_at_most_the_clip_norm(config);
+    units::bits_do_not_depend_on_other_units(config);
+    units::a_non_finite_record_zeroes_its_unit(config);
+    units::units_of_one_record_are_records(config);
+    units::labels_that_are_no_class_contribute_exact_zeros(config);
 }

@@ -1,6 +1,6 @@
 //! Checks privacy units of several records: each is summed, clipped as a whole, and independent of other units.
 
-use super::Over;
+use super::SuiteConfig;
 use super::fixtures::{Case, Random, Records, cases, distance, norm};
 use crate::batch::MICROBATCH;
 use crate::numerics::float_error::unit_float_error;
@@ -29,7 +29,7 @@ fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Ve
         .map(|length| {
             let mut sum = vec![0.0; case.parameters.len()];
             for i in next..next + *length as usize {
-                let one = case.plain(&records.select([i]));
+                let one = case.unclipped_sum(&records.select([i]));
                 sum.iter_mut().zip(&one).for_each(|(s, g)| *s += g);
             }
             next += *length as usize;
@@ -39,8 +39,8 @@ fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Ve
 }
 
 /// Compares several microbatches with a naive loop, with some units clipped and some not.
-pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let records = case.random(600, 2.0, 50);
         let lengths = lengths(records.len(), 51);
         let gradients = unit_gradients(&mut case, &records, &lengths);
@@ -56,15 +56,15 @@ pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(over: &Over<'_>) {
         assert_eq!(found.non_finite, 0);
         let error = distance(&found.sum, &expected);
         assert!(error <= 1e-6 * norm(&expected), "clipped sum of units: off by {error}");
-        let as_records = case.clipped(&records, clip);
+        let as_records = case.clipped_sum(&records, clip);
         assert!(distance(&found.sum, &as_records) > 1e-3 * norm(&expected), "units matter");
     }
 }
 
 /// Checks the norm bound for single units with extreme features, whose gradients add up or cancel.
-pub(super) fn no_unit_exceeds_the_clip_norm(over: &Over<'_>) {
+pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     const CELLS: [f32; 9] = [0.0, 1e-45, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN];
-    for mut case in cases(over) {
+    for mut case in cases(config) {
         let classes = case.outputs.max(2);
         let initial = case.parameters.clone();
         let mut random = Random::new(52);
@@ -81,8 +81,8 @@ pub(super) fn no_unit_exceeds_the_clip_norm(over: &Over<'_>) {
                 // The same row under every label: gradients that nearly cancel.
                 for i in 1..length {
                     let first = records.select([0]);
-                    records.put(i, &first, 0);
-                    records.tell(i, (i % classes) as f32);
+                    records.replace_record(i, &first, 0);
+                    records.set_label(i, (i % classes) as f32);
                     records.values[i * records.width] += random.pick(&[0.0, 1e-3]);
                 }
             }
@@ -97,21 +97,21 @@ pub(super) fn no_unit_exceeds_the_clip_norm(over: &Over<'_>) {
 
 /// Adding or removing a unit at any position changes the sum by at most `C (1 + eta)`, although all later
 /// ones move to other slots and microbatches.
-pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3)] {
             let records = case.random(400, scale, 53);
             let lengths = lengths(records.len(), 54);
             let all = case.clipped_units(&records, &lengths, clip).sum;
-            for gone in [0, 1, lengths.len() / 2, lengths.len() - 1] {
-                let start: usize = lengths[..gone].iter().map(|n| *n as usize).sum();
-                let own = start..start + lengths[gone] as usize;
+            for removed in [0, 1, lengths.len() / 2, lengths.len() - 1] {
+                let start: usize = lengths[..removed].iter().map(|n| *n as usize).sum();
+                let own = start..start + lengths[removed] as usize;
                 let rest = records.select((0..records.len()).filter(|i| !own.contains(i)));
-                let others: Vec<u32> = [&lengths[..gone], &lengths[gone + 1..]].concat();
+                let others: Vec<u32> = [&lengths[..removed], &lengths[removed + 1..]].concat();
                 let moved = distance(&all, &case.clipped_units(&rest, &others, clip).sum);
                 let eta = unit_float_error(lengths.len(), records.len());
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + eta);
-                assert!(moved <= bound, "unit {gone} moved the sum by {moved}, clip {clip}");
+                assert!(moved <= bound, "unit {removed} moved the sum by {moved}, clip {clip}");
             }
         }
     }
@@ -120,16 +120,16 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(over: &Over<'_>) {
 /// A unit contributes the same alone, at every position, and among any other units. The result is bit-identical if only
 /// one of its records has a gradient. Otherwise it may differ by summation order, which the rounding error bound
 /// covers.
-pub(super) fn bits_do_not_depend_on_other_units(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let broken = case.constant(MICROBATCH + 40, f32::NAN);
-        let certain = case.certain(MICROBATCH + 40);
+        let certain = case.saturated_records(MICROBATCH + 40);
         for (length, slots) in
             [(1, &[0, 5, 255][..]), (3, &[0, 1, 2, 7, 129, 253, 256]), (16, &[3, 240])]
         {
             let all = case.random(length, 2.0, 55);
             let mut one = certain.select(0..length);
-            one.put(length / 2, &all, length / 2);
+            one.replace_record(length / 2, &all, length / 2);
             for (own, exact) in [(&one, true), (&all, length == 1)] {
                 for clip in [1e-2, 1e3] {
                     let expected = case.clipped_units(own, &[length as u32], clip).sum;
@@ -139,15 +139,15 @@ pub(super) fn bits_do_not_depend_on_other_units(over: &Over<'_>) {
                         .into_iter()
                         .flat_map(|o| slots.iter().map(move |s| (o, s)))
                     {
-                        let mut company = others.clone();
+                        let mut mixed_batch = others.clone();
                         for i in 0..length {
-                            company.put(slot + i, own, i);
+                            mixed_batch.replace_record(slot + i, own, i);
                         }
-                        let behind = company.len() - slot - length;
+                        let behind = mixed_batch.len() - slot - length;
                         let mut units = lengths(*slot, 56);
                         units.push(length as u32);
                         units.extend(lengths(behind, 57));
-                        let found = case.clipped_units(&company, &units, clip).sum;
+                        let found = case.clipped_units(&mixed_batch, &units, clip).sum;
                         let moved = distance(&found, &expected);
                         assert!(
                             moved <= allowed,
@@ -161,15 +161,15 @@ pub(super) fn bits_do_not_depend_on_other_units(over: &Over<'_>) {
 }
 
 /// One non-finite record zeroes its whole unit. The unit is counted once, and other units are unaffected.
-pub(super) fn a_non_finite_record_takes_its_unit_along(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let good = case.random(20, 2.0, 58);
         let expected = case.clipped_units(&good, &[3, 1, 16], 0.5).sum;
         for place in 0..4 {
             // Append the unit, so that the others keep their positions and summation order.
             let mut records = good.select((0..20).chain([7, 8, 9, 10]));
             if place == 3 {
-                records.tell(20 + place, f32::NAN);
+                records.set_label(20 + place, f32::NAN);
             } else {
                 records.values[(20 + place) * records.width] = f32::INFINITY;
             }
@@ -183,33 +183,33 @@ pub(super) fn a_non_finite_record_takes_its_unit_along(over: &Over<'_>) {
 }
 
 /// One-record units match plain records: exactly, or approximately if the trainer has a separate code path for units.
-pub(super) fn units_of_one_record_are_records(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn units_of_one_record_are_records(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let records = case.random(MICROBATCH + 30, 2.0, 59);
         let units = vec![1; records.len()];
         let (by_unit, by_record) =
-            (case.clipped_units(&records, &units, 0.3).sum, case.clipped(&records, 0.3));
+            (case.clipped_units(&records, &units, 0.3).sum, case.clipped_sum(&records, 0.3));
         let error = distance(&by_unit, &by_record);
-        let allowed = if over.one_way { 0.0 } else { 1e-5 * norm(&by_record) };
+        let allowed = if config.single_path { 0.0 } else { 1e-5 * norm(&by_record) };
         assert!(error <= allowed, "units of one record are off by {error}");
         let batch = crate::Batch::with_units(records.batch().rows(), &records.labels, &units);
         let plain = case.trainer.gradient_sum(&case.parameters, &batch.expect("units"));
-        assert!(plain.expect("a valid call") == case.plain(&records));
+        assert!(plain.expect("a valid call") == case.unclipped_sum(&records));
     }
 }
 
 /// With classes, a label must be the index of one.
-pub(super) fn labels_that_are_no_class_contribute_exact_zeros(over: &Over<'_>) {
-    for mut case in cases(over) {
+pub(super) fn labels_that_are_no_class_contribute_exact_zeros(config: &SuiteConfig<'_>) {
+    for mut case in cases(config) {
         let classes = case.outputs;
         if classes < 2 {
             continue;
         }
         for label in [-1.0, 0.5, classes as f32, 1e30] {
             let mut records = case.random(3, 2.0, 60);
-            let expected = case.clipped(&records.select([0, 2]), 0.5);
-            records.tell(1, label);
-            assert!(case.clipped(&records, 0.5) == expected, "label {label}");
+            let expected = case.clipped_sum(&records.select([0, 2]), 0.5);
+            records.set_label(1, label);
+            assert!(case.clipped_sum(&records, 0.5) == expected, "label {label}");
         }
     }
 }

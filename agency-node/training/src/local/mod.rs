@@ -11,7 +11,7 @@ use tributary_job::Normalisation;
 
 use crate::batch::{Batch, MICROBATCH, Rows};
 use crate::trainer::{Trainer, TrainerError};
-use steps::{Steps, gather};
+use steps::{ShuffledBatches, gather};
 use tributary_data::dataset::Dataset;
 
 /// Rows whose features are in memory at a time.
@@ -101,31 +101,31 @@ pub fn train_corrected(
         order.extend(source.rows.iter().map(|row| (i, *row)));
     }
     let mut rng = ChaCha20Rng::seed_from_u64(settings.seed);
-    let tied = settings.proximal > 0.0;
-    let (mut parameters, initial) = match tied {
+    let has_proximal_term = settings.proximal > 0.0;
+    let (mut parameters, initial) = match has_proximal_term {
         true => (initial.clone(), initial),
         false => (initial, Vec::new()),
     };
     let batch = settings.batch_size.max(1);
     let shift = correction.map_or(&[][..], |correction| correction.shift);
-    let mut left = correction.map(|correction| correction.steps as usize);
+    let mut steps_left = correction.map(|correction| correction.steps as usize);
     let epochs = correction.map_or(settings.epochs, |correction| {
         correction.steps.div_ceil(u32::try_from(order.len().div_ceil(batch)).unwrap_or(1).max(1))
     });
     if let (Optimiser::Sgd { learning_rate, momentum: 0.0 }, None, false) =
-        (settings.optimiser, correction, tied)
+        (settings.optimiser, correction, has_proximal_term)
     {
         let (order, rng) = (&mut order[..], &mut rng);
-        let mut steps = Steps::new((sources, norm), order, rng, (epochs, batch));
+        let mut steps = ShuffledBatches::new((sources, norm), order, rng, (epochs, batch));
         if trainer.descend(&mut parameters, learning_rate, &mut steps)? {
             return Ok(parameters);
         }
     }
-    let mut state = State::new(settings.optimiser, parameters.len());
+    let mut state = OptimiserState::new(settings.optimiser, parameters.len());
     let (mut inputs, mut rows, mut labels) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..epochs {
         shuffle(&mut order, &mut rng);
-        for step in order.chunks(batch).take(left.unwrap_or(usize::MAX)) {
+        for step in order.chunks(batch).take(steps_left.unwrap_or(usize::MAX)) {
             let mut total = vec![0.0; parameters.len()];
             // A large batch is never in memory as a whole.
             for group in step.chunks(GROUP) {
@@ -134,7 +134,7 @@ pub fn train_corrected(
                 let sum = trainer.gradient_sum(&parameters, &batch)?;
                 total.iter_mut().zip(&sum).for_each(|(t, s)| *t += s);
             }
-            if tied {
+            if has_proximal_term {
                 let mu = f64::from(settings.proximal) * step.len() as f64;
                 for ((t, p), start) in total.iter_mut().zip(&parameters).zip(&initial) {
                     *t += mu * (f64::from(*p) - f64::from(*start));
@@ -146,26 +146,32 @@ pub fn train_corrected(
             }
             state.apply(&mut parameters, &total, records);
         }
-        left = left.map(|left| left.saturating_sub(order.len().div_ceil(batch)));
+        steps_left =
+            steps_left.map(|steps_left| steps_left.saturating_sub(order.len().div_ceil(batch)));
     }
     Ok(parameters)
 }
 
 /// An optimiser's moment estimates and step count.
-struct State {
+struct OptimiserState {
     rule: Optimiser,
-    first: Vec<f32>,
-    second: Vec<f32>,
+    first_moment: Vec<f32>,
+    second_moment: Vec<f32>,
     steps: i32,
 }
 
-impl State {
+impl OptimiserState {
     fn new(rule: Optimiser, dimension: usize) -> Self {
         let second = match rule {
             Optimiser::Sgd { .. } => 0,
             Optimiser::Adam { .. } => dimension,
         };
-        Self { rule, first: vec![0.0; dimension], second: vec![0.0; second], steps: 0 }
+        Self {
+            rule,
+            first_moment: vec![0.0; dimension],
+            second_moment: vec![0.0; second],
+            steps: 0,
+        }
     }
 
     fn apply(&mut self, parameters: &mut [f32], sum: &[f64], records: f64) {
@@ -174,14 +180,15 @@ impl State {
         let gradients = sum.iter().map(|s| (s / records) as f32);
         match self.rule {
             Optimiser::Sgd { learning_rate, momentum } => {
-                for ((p, m), g) in parameters.iter_mut().zip(&mut self.first).zip(gradients) {
+                for ((p, m), g) in parameters.iter_mut().zip(&mut self.first_moment).zip(gradients)
+                {
                     *m = momentum * *m + g;
                     *p -= learning_rate * *m;
                 }
             }
             Optimiser::Adam { learning_rate } => {
                 let corrections = (1.0 - BETA.0.powi(self.steps), 1.0 - BETA.1.powi(self.steps));
-                let moments = self.first.iter_mut().zip(&mut self.second);
+                let moments = self.first_moment.iter_mut().zip(&mut self.second_moment);
                 for ((p, (m, v)), g) in parameters.iter_mut().zip(moments).zip(gradients) {
                     *m = BETA.0 * *m + (1.0 - BETA.0) * g;
                     *v = BETA.1 * *v + (1.0 - BETA.1) * g * g;
@@ -235,7 +242,7 @@ mod tests {
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![16] });
         let norm =
             Normalisation::from_sums(&data.statistics_contribution(&rows), Noise::InSums(0.0));
-        let initial = ParameterLayout::of(&model, 2, 1).initial_parameters(3);
+        let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
         let mut trainer = ReferenceTrainer::new(&model, 2, 1);
         for optimiser in [
             Optimiser::Sgd { learning_rate: 0.3, momentum: 0.9 },
@@ -270,7 +277,7 @@ mod tests {
         let rows: Vec<u32> = (0..512).collect();
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![8] });
         let norm = Normalisation::identity(2);
-        let initial = ParameterLayout::of(&model, 2, 1).initial_parameters(3);
+        let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
         let mut trainer = ReferenceTrainer::new(&model, 2, 1);
         let mut distance = |proximal| {
             let optimiser = Optimiser::Sgd { learning_rate: 0.1, momentum: 0.0 };
@@ -294,7 +301,7 @@ mod tests {
         let rows: Vec<u32> = (0..100).collect();
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
         let norm = Normalisation::identity(2);
-        let initial = ParameterLayout::of(&model, 2, 1).initial_parameters(3);
+        let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
         let mut trainer = ReferenceTrainer::new(&model, 2, 1);
         let optimiser = Optimiser::Sgd { learning_rate: 0.5, momentum: 0.0 };
         let mut run = |epochs, batch_size, rows: &[u32], correction| {
@@ -329,7 +336,7 @@ mod tests {
         let rows: Vec<u32> = (0..64).collect();
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![4] });
         let norm = Normalisation::identity(2);
-        let initial = ParameterLayout::of(&model, 2, 1).initial_parameters(3);
+        let initial = ParameterLayout::from_model(&model, 2, 1).initial_parameters(3);
         let mut trainer = ReferenceTrainer::new(&model, 2, 1);
         let optimiser = Optimiser::Sgd { learning_rate: f32::MAX, momentum: 0.9 };
         let settings =

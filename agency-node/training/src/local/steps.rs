@@ -12,7 +12,7 @@ use tributary_data::dataset::Dataset;
 use tributary_data::sparse::SparseRows;
 
 /// The batches of several epochs.
-pub(super) struct Steps<'a> {
+pub(super) struct ShuffledBatches<'a> {
     sources: &'a [Source<'a>],
     norm: &'a Normalisation,
     /// Pairs of source index and row.
@@ -22,13 +22,13 @@ pub(super) struct Steps<'a> {
     epochs: u32,
     batch: usize,
     /// Number of records consumed in the current epoch.
-    through: usize,
+    consumed: usize,
     rows: Vec<u32>,
     inputs: Vec<f32>,
     labels: Vec<f32>,
 }
 
-impl<'a> Steps<'a> {
+impl<'a> ShuffledBatches<'a> {
     /// Creates a source of `epochs` passes in batches of `batch` records.
     pub(super) fn new(
         (sources, norm): (&'a [Source<'a>], &'a Normalisation),
@@ -36,34 +36,34 @@ impl<'a> Steps<'a> {
         rng: &'a mut ChaCha20Rng,
         (epochs, batch): (u32, usize),
     ) -> Self {
-        let through = order.len();
+        let consumed = order.len();
         let (rows, inputs, labels) = (Vec::new(), Vec::new(), Vec::new());
-        Self { sources, norm, order, rng, epochs, batch, through, rows, inputs, labels }
+        Self { sources, norm, order, rng, epochs, batch, consumed, rows, inputs, labels }
     }
 
     /// Returns the next batch's range in `order`, or `None` after the last batch.
-    fn choose(&mut self) -> Option<Range<usize>> {
-        if self.through >= self.order.len() {
+    fn next_range(&mut self) -> Option<Range<usize>> {
+        if self.consumed >= self.order.len() {
             if self.epochs == 0 || self.order.is_empty() {
                 return None;
             }
             self.epochs -= 1;
-            self.through = 0;
+            self.consumed = 0;
             shuffle(self.order, self.rng);
         }
-        let start = self.through;
-        self.through = self.order.len().min(start + self.batch);
-        Some(start..self.through)
+        let start = self.consumed;
+        self.consumed = self.order.len().min(start + self.batch);
+        Some(start..self.consumed)
     }
 }
 
-impl Batches for Steps<'_> {
-    fn most_rows(&self) -> usize {
+impl Batches for ShuffledBatches<'_> {
+    fn max_rows(&self) -> usize {
         self.batch.min(self.order.len())
     }
 
     fn next(&mut self) -> Result<Option<Batch<'_>>, TrainerError> {
-        let Some(step) = self.choose() else { return Ok(None) };
+        let Some(step) = self.next_range() else { return Ok(None) };
         let (count, step) = (step.len(), &self.order[step]);
         gather(self.sources, self.norm, step, (&mut self.rows, &mut self.inputs, &mut self.labels));
         let rows = Rows::new(&self.inputs, self.inputs.len() / count)?;
@@ -75,10 +75,10 @@ impl Batches for Steps<'_> {
         inputs: &mut SparseRows,
     ) -> Result<Option<(usize, &[f32])>, TrainerError> {
         inputs.clear();
-        let Some(step) = self.choose() else { return Ok(None) };
+        let Some(step) = self.next_range() else { return Ok(None) };
         let (norm, buffers) = (self.norm, (&mut self.rows, &mut self.labels));
         let mut width = 0;
-        each_source((self.sources, norm), &self.order[step], buffers, |dataset, rows| {
+        for_each_source((self.sources, norm), &self.order[step], buffers, |dataset, rows| {
             dataset.add_sparse_features(rows, norm, inputs);
             width = dataset.input_width();
         });
@@ -95,11 +95,11 @@ pub(super) fn gather(
 ) {
     inputs.clear();
     let add = |dataset: &Dataset, rows: &[u32]| dataset.add_features(rows, norm, inputs);
-    each_source((sources, norm), records, (rows, labels), add);
+    for_each_source((sources, norm), records, (rows, labels), add);
 }
 
 /// Calls `add` for each run of records from the same source, and overwrites `labels`.
-fn each_source(
+fn for_each_source(
     (sources, norm): (&[Source<'_>], &Normalisation),
     records: &[(u32, u32)],
     (rows, labels): (&mut Vec<u32>, &mut Vec<f32>),
@@ -111,6 +111,6 @@ fn each_source(
         rows.clear();
         rows.extend(of_source.iter().map(|(_, record)| *record));
         add(dataset, rows);
-        dataset.add_learned(rows, norm, labels);
+        dataset.append_training_targets(rows, norm, labels);
     }
 }

@@ -14,7 +14,7 @@ pub const SUM_SLACK: f64 = 1e-9;
 /// Lower bound on the assumed norm of a unit's summed gradient, as a fraction of the sum of its records' norms. It
 /// prevents cancelling gradients from entering a sum with terms far larger than the clip norm.
 /// [`unit_float_error`](crate::unit_float_error()) relies on it.
-pub const LEAST_OF_SUM: f64 = 1.0 / 64.0;
+pub const MIN_NORM_FRACTION: f64 = 1.0 / 64.0;
 
 /// A clip norm that has been checked.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -60,7 +60,7 @@ impl ClipNorm {
             return None;
         }
         let upper = squared_sum.max(0.0) + SUM_SLACK * squares;
-        self.factor(upper.max(LEAST_OF_SUM * LEAST_OF_SUM * squares))
+        self.factor(upper.max(MIN_NORM_FRACTION * MIN_NORM_FRACTION * squares))
     }
 }
 

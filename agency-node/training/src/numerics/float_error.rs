@@ -3,8 +3,8 @@
 //!
 //! The bounds depend only on the number of records and on how sums are partitioned, never on the data.
 
-use crate::batch::{GROUP, MICROBATCH};
-use crate::numerics::clipping::LEAST_OF_SUM;
+use crate::batch::{MICROBATCH, SUM_GROUP_ROWS};
+use crate::numerics::clipping::MIN_NORM_FRACTION;
 
 /// Relative increase eta of the sensitivity of a sum of at most `max_records` clipped records: for
 /// two batches that differ in one record the computed sums differ by at most `C * (1 + eta)` in L2.
@@ -49,11 +49,11 @@ pub fn float_error(max_records: usize) -> f64 {
 pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
     let units = max_units.max(1) as f64;
     let depth = (MICROBATCH + 2 * max_records.div_ceil(MICROBATCH) + 64) as f64;
-    2.0 * units * gamma(depth) / LEAST_OF_SUM * (1.0 + 1e-9)
+    2.0 * units * gamma(depth) / MIN_NORM_FRACTION * (1.0 + 1e-9)
 }
 
 /// As [`float_error`], of a node's whole sum: at most `max_records` records, whatever the units, the trainer and the
-/// operation, added up in groups of at most [`GROUP`] records whose sums are then added one by one.
+/// operation, added up in groups of at most [`SUM_GROUP_ROWS`] records whose sums are then added one by one.
 ///
 /// # Derivation
 /// Every group but the last is full but for a unit that did not fit, which has at most [`MICROBATCH`] records. So there
@@ -66,13 +66,13 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
 /// and each of its two or more records at most half of it. Hence `eta = 2 records gamma_k`, k the larger of `GROUP + K`
 /// and `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.
 ///
-/// It grows with the square of the records over [`GROUP`], not over [`MICROBATCH`]: 1.9e-6 at a million, and 2.1e-4 at
-/// 50 * 2^20.
+/// It grows with the square of the records over [`SUM_GROUP_ROWS`], not over [`MICROBATCH`]: 1.9e-6 at a million, and
+/// 2.1e-4 at 50 * 2^20.
 pub fn table_float_error(max_records: usize) -> f64 {
     let records = max_records.max(1);
-    let above = (records.div_ceil(GROUP - MICROBATCH) + 64) as f64;
-    let alone = GROUP as f64 + above;
-    let shared = (MICROBATCH as f64 / LEAST_OF_SUM + above) / 2.0;
+    let above = (records.div_ceil(SUM_GROUP_ROWS - MICROBATCH) + 64) as f64;
+    let alone = SUM_GROUP_ROWS as f64 + above;
+    let shared = (MICROBATCH as f64 / MIN_NORM_FRACTION + above) / 2.0;
     2.0 * records as f64 * gamma(alone.max(shared)) * (1.0 + 1e-9)
 }
 
@@ -112,7 +112,7 @@ mod tests {
         // Each unit is a pair of opposite terms as large as the factor lets them be, plus one of
         // norm up to 1; a tiny unit in front shifts the rounding of everything behind it.
         let clip = 1.0;
-        let large = clip / LEAST_OF_SUM / 2.0;
+        let large = clip / MIN_NORM_FRACTION / 2.0;
         let sum = |lead: f64| {
             let mut total = lead;
             for block in 0..16 {
@@ -162,7 +162,7 @@ mod tests {
         let at = [1, 100, 10_000, 1_000_000, 50_000_000].map(table_float_error);
         assert!(at.windows(2).all(|w| w[0] < w[1]));
         // One call of a trainer has one group, and its own bound is no larger.
-        for records in [1, 256, 257, GROUP] {
+        for records in [1, 256, 257, SUM_GROUP_ROWS] {
             assert!(float_error(records) <= table_float_error(records), "{records}");
         }
     }
@@ -172,7 +172,7 @@ mod tests {
     fn one_record_more_moves_a_tables_statistics_by_itself_and_the_bound() {
         let numeric = FeatureSpec::numeric("a", -1.0, 1.0, Transform::Identity);
         let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
-        let rows = 3 * GROUP + 300;
+        let rows = 3 * SUM_GROUP_ROWS + 300;
         let cell = |i: usize| (i as f64 * 0.377).sin();
         let text: String = (0..rows).map(|i| format!("{},1\n", cell(i))).collect();
         let data = Dataset::read_csv(format!("a,y\n{text}").as_bytes(), &spec).unwrap();
@@ -200,7 +200,7 @@ mod tests {
 
     /// Units of `length` records, as a node adds them up.
     fn in_groups(terms: &[f64], length: usize) -> f64 {
-        let (group, block) = (GROUP / length * length, MICROBATCH / length * length);
+        let (group, block) = (SUM_GROUP_ROWS / length * length, MICROBATCH / length * length);
         let of_group = |terms: &[f64]| -> f64 {
             terms.chunks(block).map(|block| block.iter().sum::<f64>()).sum()
         };
@@ -231,7 +231,7 @@ mod tests {
             let mut state = seed;
             let mut terms = Vec::with_capacity(2 * units);
             for _ in 0..units {
-                let value = term(&mut state, false) * (0.5 / LEAST_OF_SUM - 1.0);
+                let value = term(&mut state, false) * (0.5 / MIN_NORM_FRACTION - 1.0);
                 let rest = term(&mut state, true) / 64.0;
                 terms.extend([value, rest - value]);
             }

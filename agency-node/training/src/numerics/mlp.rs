@@ -31,8 +31,8 @@ pub struct MlpShape {
 
 impl MlpShape {
     /// The layers of a model from `inputs` features to `outputs` logits.
-    pub fn of(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
-        let layout = ParameterLayout::of(model, inputs, outputs);
+    pub fn new(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
+        let layout = ParameterLayout::from_model(model, inputs, outputs);
         let layers = layout.tensors().chunks_exact(2).map(|pair| LinearShape {
             inputs: pair[0].fan_in,
             outputs: pair[1].len(),
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn layers_follow_the_layout_without_gaps() {
-        let shape = MlpShape::of(&ModelSpec::Mlp(family::Mlp { hidden: vec![5, 3] }), 7, 2);
+        let shape = MlpShape::new(&ModelSpec::Mlp(family::Mlp { hidden: vec![5, 3] }), 7, 2);
         let dims: Vec<_> = shape.layers().iter().map(|l| (l.inputs, l.outputs)).collect();
         assert_eq!(dims, [(7, 5), (5, 3), (3, 2)]);
         let mut next = 0;

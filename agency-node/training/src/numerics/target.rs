@@ -1,27 +1,28 @@
 //! Training objectives: for each label type the number of outputs, the loss with its first and second derivatives, and
 //! the prediction.
 //!
-//! Labels come from [`Dataset::learned`](tributary_data::Dataset::learned): 1 or 0, a class index, or a number or count
-//! in the units of [`LabelScale`](tributary_job::LabelScale), where an output of 0 is the mean. All losses have a
-//! common scale: an error of one standard deviation has gradient 1/4, and the curvature is at most 1/4 (as for the
-//! logistic loss) except for counts. Clip norms and learning rates therefore mean the same for every label type.
+//! Labels come from [`Dataset::training_targets`](tributary_data::Dataset::training_targets): 1 or 0, a class index, or
+//! a number or count in the units of [`LabelScale`](tributary_job::LabelScale), where an output of 0 is the mean. All
+//! losses have a common scale: an error of one standard deviation has gradient 1/4, and the curvature is at most 1/4
+//! (as for the logistic loss) except for counts. Clip norms and learning rates therefore mean the same for every label
+//! type.
 //!
 //! Each record's results depend on that record alone. This module is independent of models and datasets.
 
-use tributary_job::model::label_scale::{MOST_LABELS, deviance};
+use tributary_job::model::label_scale::{MAX_LABELS, deviance};
 use tributary_job::spec::{DataSpec, LabelValues};
 
 use crate::numerics::softmax;
 
 /// The residual, in standard deviations, that has a gradient of 1, unless the target is [bounded](Target::bounded).
-const REACH: f32 = 4.0;
+const RESIDUAL_SCALE: f32 = 4.0;
 
 /// The residual at which a bounded gradient saturates at 1. It is smaller, so that gradients are larger relative to the
 /// noise.
-const BOUNDED_REACH: f32 = 1.0;
+const BOUNDED_RESIDUAL_SCALE: f32 = 1.0;
 
 /// Upper limit on the log of an expected count, which is measured in units of at least 4 times the mean.
-const HIGHEST_RATE: f32 = 4.0;
+const MAX_LOG_RATE: f32 = 4.0;
 
 /// The training objective of a model.
 #[derive(Debug, Clone, PartialEq)]
@@ -51,7 +52,7 @@ enum Kind {
 impl Target {
     /// Returns the objective for a job's label, or `None` for survival times and self-supervised models.
     #[must_use]
-    pub fn of(data: &DataSpec) -> Option<Self> {
+    pub fn from_spec(data: &DataSpec) -> Option<Self> {
         let kind = match &data.label.values {
             LabelValues::Binary { .. } if data.label.duration.is_none() => Kind::Binary,
             LabelValues::Classes(classes) => Kind::Classes(classes.len()),
@@ -94,36 +95,43 @@ impl Target {
     /// Number of values per label: 2 for counts and events, whose second value is the offset, and otherwise 1.
     #[must_use]
     pub fn label_width(&self) -> usize {
-        if matches!(self.kind, Kind::Count | Kind::Event) { MOST_LABELS } else { 1 }
+        if matches!(self.kind, Kind::Count | Kind::Event) { MAX_LABELS } else { 1 }
     }
 
     /// Replaces a record's outputs with the gradient of its loss with respect to them. An invalid label or a non-finite
     /// output gives NaN.
     pub fn gradient(&self, outputs: &mut [f32], label: &[f32]) {
-        let (Some(output), Some(own)) = (outputs.first_mut(), label.first()) else { return };
+        let (Some(output), Some(observed)) = (outputs.first_mut(), label.first()) else { return };
         match self.kind {
-            Kind::Binary => *output = sigmoid(*output) - own,
-            Kind::Number => *output = self.within((*output - own) / self.reach()),
-            Kind::Count => *output = self.within(expected(*output, label) - own),
-            Kind::Event => *output = self.within((expected(*output, label) - own) / self.reach()),
-            Kind::Classes(_) => softmax::gradient(outputs, *own),
+            Kind::Binary => *output = sigmoid(*output) - observed,
+            Kind::Number => {
+                *output = self.clamp_gradient((*output - observed) / self.residual_scale())
+            }
+            Kind::Count => *output = self.clamp_gradient(expected_count(*output, label) - observed),
+            Kind::Event => {
+                *output = self.clamp_gradient(
+                    (expected_count(*output, label) - observed) / self.residual_scale(),
+                )
+            }
+            Kind::Classes(_) => softmax::gradient(outputs, *observed),
         }
-        self.weigh(outputs, *own);
+        self.apply_class_weight(outputs, *observed);
     }
 
     /// [`Target::gradient`] of classes divided by the largest norm that any label could give it at these outputs, so that its
     /// norm is at most 1 and reaches 1 however uncertain the model is. The divisor does not depend on the label, so the
     /// expected gradient is still 0 at the true probabilities, which is not so after clipping. Other labels are unchanged.
     pub fn normalised_gradient(&self, outputs: &mut [f32], label: &[f32]) {
-        let Some(own) = label.first() else { return };
+        let Some(observed) = label.first() else { return };
         match (self.kind, &mut *outputs) {
             (Kind::Binary, [output]) => {
                 let p = sigmoid(*output);
-                *output = (p - own) / p.max(1.0 - p);
+                *output = (p - observed) / p.max(1.0 - p);
             }
             (Kind::Classes(_), outputs) => {
-                softmax::gradient(outputs, *own);
-                let probability = |(class, g): (usize, &f32)| g + f32::from(class as f32 == *own);
+                softmax::gradient(outputs, *observed);
+                let probability =
+                    |(class, g): (usize, &f32)| g + f32::from(class as f32 == *observed);
                 let probabilities = outputs.iter().enumerate().map(probability);
                 let (square, least) = probabilities
                     .fold((0.0, 1.0), |(square, least), p| (square + p * p, p.min(least)));
@@ -133,7 +141,7 @@ impl Target {
             }
             _ => return self.gradient(outputs, label),
         }
-        self.weigh(outputs, *own);
+        self.apply_class_weight(outputs, *observed);
     }
 
     /// The weight of a record with this label, at most 1.
@@ -145,21 +153,24 @@ impl Target {
     /// Replaces a record's outputs with the diagonal of its loss's Hessian. Where a bounded gradient saturates, the
     /// curvature stays constant, so that Newton steps do not grow.
     pub fn curvature(&self, outputs: &mut [f32], label: &[f32]) {
-        let (Some(output), Some(own)) = (outputs.first_mut(), label.first()) else { return };
+        let (Some(output), Some(observed)) = (outputs.first_mut(), label.first()) else { return };
         match self.kind {
             Kind::Binary => {
                 let p = sigmoid(*output);
                 *output = p * (1.0 - p);
             }
-            Kind::Number => *output = 1.0 / self.reach(),
-            Kind::Count => *output = expected(*output, label).min(1.0),
-            Kind::Event => *output = expected(*output, label).min(self.reach()) / self.reach(),
+            Kind::Number => *output = 1.0 / self.residual_scale(),
+            Kind::Count => *output = expected_count(*output, label).min(1.0),
+            Kind::Event => {
+                *output = expected_count(*output, label).min(self.residual_scale())
+                    / self.residual_scale()
+            }
             Kind::Classes(_) => {
                 softmax::softmax(outputs);
                 outputs.iter_mut().for_each(|p| *p *= 1.0 - *p);
             }
         }
-        self.weigh(outputs, *own);
+        self.apply_class_weight(outputs, *observed);
     }
 
     /// Writes [`Target::gradient`] and then [`Target::curvature`] of a record's outputs into `both`, which is twice as long.
@@ -167,20 +178,20 @@ impl Target {
     pub fn derivatives(&self, outputs: &[f32], label: &[f32], both: &mut [f32]) {
         let (gradient, curvature) = both.split_at_mut(outputs.len());
         match (self.kind, outputs, label) {
-            (Kind::Binary, [output], [own]) => {
-                let (p, weight) = (sigmoid(*output), self.weight(*own));
-                (gradient[0], curvature[0]) = ((p - own) * weight, p * (1.0 - p) * weight);
+            (Kind::Binary, [output], [observed]) => {
+                let (p, weight) = (sigmoid(*output), self.weight(*observed));
+                (gradient[0], curvature[0]) = ((p - observed) * weight, p * (1.0 - p) * weight);
             }
-            (Kind::Classes(_), _, [own]) => {
+            (Kind::Classes(_), _, [observed]) => {
                 gradient.copy_from_slice(outputs);
-                softmax::gradient(gradient, *own);
+                softmax::gradient(gradient, *observed);
                 for (class, (curvature, gradient)) in
                     curvature.iter_mut().zip(&*gradient).enumerate()
                 {
-                    let p = gradient + f32::from(class as f32 == *own);
+                    let p = gradient + f32::from(class as f32 == *observed);
                     *curvature = p * (1.0 - p);
                 }
-                self.weigh(both, *own);
+                self.apply_class_weight(both, *observed);
             }
             _ => {
                 gradient.copy_from_slice(outputs);
@@ -195,30 +206,35 @@ impl Target {
     /// prediction. For a number it is the squared error divided by 8.
     #[must_use]
     pub fn loss(&self, outputs: &[f32], label: &[f32]) -> f64 {
-        let (Some(output), Some(own)) = (outputs.first(), label.first()) else { return f64::NAN };
-        let (wide, truth) = (f64::from(*output), f64::from(*own));
+        let (Some(output), Some(observed)) = (outputs.first(), label.first()) else {
+            return f64::NAN;
+        };
+        let (wide, truth) = (f64::from(*output), f64::from(*observed));
         match self.kind {
             // ln(1 + exp(-z)) for a positive label, without overflow.
             Kind::Binary => {
-                let z = if *own > 0.5 { wide } else { -wide };
+                let z = if *observed > 0.5 { wide } else { -wide };
                 (-z).max(0.0) + (-z.abs()).exp().ln_1p()
             }
-            Kind::Number => (wide - truth).powi(2) / (2.0 * f64::from(REACH)),
-            Kind::Count => deviance(truth, f64::from(expected(*output, label))) / 2.0,
-            Kind::Event => (f64::from(expected(*output, label)) - truth * wide) / f64::from(REACH),
+            Kind::Number => (wide - truth).powi(2) / (2.0 * f64::from(RESIDUAL_SCALE)),
+            Kind::Count => deviance(truth, f64::from(expected_count(*output, label))) / 2.0,
+            Kind::Event => {
+                (f64::from(expected_count(*output, label)) - truth * wide)
+                    / f64::from(RESIDUAL_SCALE)
+            }
             Kind::Classes(classes) => {
                 let largest = outputs.iter().copied().fold(f32::NEG_INFINITY, f32::max);
                 let sum: f64 = outputs.iter().map(|z| f64::from(z - largest).exp()).sum();
-                let right = softmax::class(*own, classes).and_then(|class| outputs.get(class));
+                let right = softmax::class(*observed, classes).and_then(|class| outputs.get(class));
                 right.map_or(f64::NAN, |right| sum.ln() - f64::from(right - largest))
             }
         }
     }
 
     /// Converts a record's outputs to predictions: class probabilities, or the probability of the positive class.
-    /// Numbers and log rates are unchanged; [`LabelScale::answer`](tributary_job::LabelScale::answer) converts their
-    /// units.
-    pub fn say(&self, outputs: &mut [f32]) {
+    /// Numbers and log rates are unchanged; [`LabelScale::prediction`](tributary_job::LabelScale::prediction) converts
+    /// their units.
+    pub fn convert_to_predictions(&self, outputs: &mut [f32]) {
         match self.kind {
             Kind::Binary => outputs.iter_mut().for_each(|z| *z = sigmoid(*z)),
             Kind::Classes(_) => softmax::softmax(outputs),
@@ -227,16 +243,16 @@ impl Target {
     }
 
     /// Returns the residual, in standard deviations, that has a gradient of 1.
-    fn reach(&self) -> f32 {
-        if self.bounded { BOUNDED_REACH } else { REACH }
+    fn residual_scale(&self) -> f32 {
+        if self.bounded { BOUNDED_RESIDUAL_SCALE } else { RESIDUAL_SCALE }
     }
 
-    fn within(&self, gradient: f32) -> f32 {
+    fn clamp_gradient(&self, gradient: f32) -> f32 {
         // `clamp` lets NaN pass.
         if self.bounded { gradient.clamp(-1.0, 1.0) } else { gradient }
     }
 
-    fn weigh(&self, values: &mut [f32], label: f32) {
+    fn apply_class_weight(&self, values: &mut [f32], label: f32) {
         if let Some(weight) = self.weights.get(label as usize) {
             values.iter_mut().for_each(|value| *value *= weight);
         }
@@ -244,10 +260,10 @@ impl Target {
 }
 
 /// Returns the expected count, in label units, for an output and the label's offset.
-pub(crate) fn expected(output: f32, label: &[f32]) -> f32 {
+pub(crate) fn expected_count(output: f32, label: &[f32]) -> f32 {
     let rate = output + label.get(1).copied().unwrap_or_default();
     // `min` would turn NaN into a rate.
-    if rate > HIGHEST_RATE { HIGHEST_RATE.exp() } else { rate.exp() }
+    if rate > MAX_LOG_RATE { MAX_LOG_RATE.exp() } else { rate.exp() }
 }
 
 pub(crate) fn sigmoid(z: f32) -> f32 {
@@ -260,7 +276,7 @@ mod tests {
     use tributary_job::spec::LabelSpec;
 
     fn target(label: LabelSpec) -> Target {
-        Target::of(&DataSpec::new(label, Vec::new())).unwrap()
+        Target::from_spec(&DataSpec::new(label, Vec::new())).unwrap()
     }
 
     fn all() -> Vec<(Target, Vec<Vec<f32>>)> {
@@ -286,7 +302,7 @@ mod tests {
     fn a_normalised_gradient_is_unbiased_and_reaches_its_bound() {
         for (outputs, classes) in OUTPUTS.iter().flat_map(|row| [(&row[..1], 2), (&row[..], 3)]) {
             let (target, mut chances) = (Target::classes(outputs.len()), outputs.to_vec());
-            target.say(&mut chances);
+            target.convert_to_predictions(&mut chances);
             let chances = if classes == 2 { vec![1.0 - chances[0], chances[0]] } else { chances };
             let (mut mean, mut longest) = (vec![0.0; outputs.len()], 0.0f32);
             for (class, chance) in chances.iter().enumerate() {
@@ -352,7 +368,7 @@ mod tests {
     fn curvature_norm(target: &Target) -> f64 {
         match target.kind {
             Kind::Binary => 0.25,
-            Kind::Number => f64::from(1.0 / target.reach()),
+            Kind::Number => f64::from(1.0 / target.residual_scale()),
             Kind::Classes(_) => (4.0_f64 / 27.0).sqrt(),
             Kind::Count | Kind::Event => 1.0,
         }
@@ -408,6 +424,6 @@ mod tests {
         };
         assert_eq!([of(0.0), of(1.0)], [0.125, -0.5]);
         let event = LabelSpec::time_to_event("y", "1", "0", "days");
-        assert_eq!(Target::of(&DataSpec::new(event, Vec::new())), None);
+        assert_eq!(Target::from_spec(&DataSpec::new(event, Vec::new())), None);
     }
 }

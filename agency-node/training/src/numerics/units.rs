@@ -15,7 +15,7 @@ pub struct Weights {
     /// Units without a finite gradient.
     pub non_finite: usize,
     /// Units that were not clipped.
-    pub within: usize,
+    pub unclipped: usize,
 }
 
 /// The weights of a microbatch. `squared_norms` has the squared gradient norm of each row (padding
@@ -29,7 +29,7 @@ pub fn weights<E>(
     squared_norms: &[f64],
     mut squared_sum: impl FnMut(Range<usize>) -> Result<f64, E>,
 ) -> Result<Weights, E> {
-    let mut out = Weights { rows: vec![None; squared_norms.len()], non_finite: 0, within: 0 };
+    let mut out = Weights { rows: vec![None; squared_norms.len()], non_finite: 0, unclipped: 0 };
     for unit in batch.unit_ranges() {
         let norms = &squared_norms[unit.clone()];
         let factor = match norms {
@@ -38,7 +38,7 @@ pub fn weights<E>(
             _ => weighting.factor_of_sum(squared_sum(unit.clone())?, norms),
         };
         out.non_finite += usize::from(factor.is_none());
-        out.within += usize::from(factor == Some(1.0));
+        out.unclipped += usize::from(factor == Some(1.0));
         out.rows[unit].fill(factor);
     }
     Ok(out)

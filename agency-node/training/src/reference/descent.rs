@@ -16,14 +16,14 @@ use crate::numerics::target::Target;
 use crate::trainer::{Batches, TrainerError};
 
 /// Maximum batch size, because a batch's activations in all layers are in memory at once.
-pub(super) const MOST_ROWS: usize = 256;
+pub(super) const MAX_ROWS: usize = 256;
 
 /// The state of a network during gradient descent.
 pub(super) struct Descent {
     /// The initial parameters and network. They are cached because all agencies of a round start from the same model.
     origin: (Vec<f32>, Network),
     /// Whether `origin` has its first layer's weights loaded. The sparse path does not need them.
-    has_first: bool,
+    has_first_weights: bool,
     network: Network,
     pass: Pass,
     /// Holds the first layer's weights if most inputs are zeros.
@@ -37,7 +37,7 @@ impl Descent {
         let network = Network::new(shape, target, parameters, true);
         let origin = (parameters.to_vec(), network.clone());
         let (pass, first) = (Pass::new(shape, rows), SparseLayer::default());
-        Self { origin, has_first: true, network, pass, first, is_sparse: false }
+        Self { origin, has_first_weights: true, network, pass, first, is_sparse: false }
     }
 
     /// Restarts from `parameters`, reusing the buffers.
@@ -48,11 +48,11 @@ impl Descent {
         let (origin, network) = &mut self.origin;
         if bytemuck::cast_slice::<f32, u8>(origin) != bytemuck::cast_slice::<f32, u8>(parameters) {
             origin.copy_from_slice(parameters);
-            network.overwrite_above_first_weights(shape, parameters);
-            self.has_first = false;
-            self.first.forget();
+            network.overwrite_except_first_weights(shape, parameters);
+            self.has_first_weights = false;
+            self.first.invalidate_origin();
         }
-        self.network.copy_above_first_weights(network);
+        self.network.copy_except_first_weights(network);
     }
 
     /// Takes one step along the mean gradient of each batch, and writes the result to `parameters`.
@@ -66,11 +66,14 @@ impl Descent {
         learning_rate: f32,
         parameters: &mut [f32],
     ) -> Result<(), TrainerError> {
-        let (inputs, room) = (shape.inputs(), self.pass.capacity());
-        let each = self.network.target.label_width();
-        let check = |width, labels: &[f32]| match (width == inputs, labels.len() > room * each) {
+        let (inputs, capacity) = (shape.inputs(), self.pass.capacity());
+        let label_width = self.network.target.label_width();
+        let check = |width, labels: &[f32]| match (
+            width == inputs,
+            labels.len() > capacity * label_width,
+        ) {
             (false, _) => Err(TrainerError::FeatureWidth { expected: inputs, found: width }),
-            (_, true) => Err(TrainerError::LabelCount { rows: room, labels: labels.len() }),
+            (_, true) => Err(TrainerError::LabelCount { rows: capacity, labels: labels.len() }),
             _ => Ok(()),
         };
         let Some((width, labels)) = batches.next_sparse(&mut self.first.inputs)? else {
@@ -78,16 +81,16 @@ impl Descent {
         };
         check(width, labels)?;
         // The density of the first batch selects the sparse or the dense path for all batches.
-        if self.first.inputs.count() <= labels.len() / each * width / 2 {
-            self.begin(shape, true);
+        if self.first.inputs.nonzero_count() <= labels.len() / label_width * width / 2 {
+            self.load_first_layer(shape, true);
             self.step(None, labels, learning_rate);
             while let Some((width, labels)) = batches.next_sparse(&mut self.first.inputs)? {
                 check(width, labels)?;
                 self.step(None, labels, learning_rate);
             }
         } else {
-            self.begin(shape, false);
-            let values = std::mem::take(&mut self.first.inputs).dense(width);
+            self.load_first_layer(shape, false);
+            let values = std::mem::take(&mut self.first.inputs).to_dense(width);
             self.step(Some(Rows::new(&values, width)?), labels, learning_rate);
             drop(values);
             while let Some(batch) = batches.next()? {
@@ -100,7 +103,7 @@ impl Descent {
     }
 
     /// Loads the first layer's weights into the sparse or the dense layer.
-    fn begin(&mut self, shape: &MlpShape, is_sparse: bool) {
+    fn load_first_layer(&mut self, shape: &MlpShape, is_sparse: bool) {
         let (Some(own), Some(shape)) = (self.network.layers.first_mut(), shape.layers().first())
         else {
             return;
@@ -108,9 +111,9 @@ impl Descent {
         let (parameters, origin) = &mut self.origin;
         let (weights, origin) = (&parameters[shape.weight.clone()], &mut origin.layers[0].forward);
         if is_sparse {
-            self.first.begin(weights, shape.inputs);
+            self.first.reset_weights(weights, shape.inputs);
         } else {
-            if !std::mem::replace(&mut self.has_first, true) {
+            if !std::mem::replace(&mut self.has_first_weights, true) {
                 origin.fill_transposed(weights);
             }
             own.forward.copy_from(origin);
@@ -126,7 +129,7 @@ impl Descent {
         let Self { network, pass, first, .. } = self;
         match rows {
             Some(rows) => pass.gradients(network, rows, labels),
-            None => pass.gradients_above(first, network, labels),
+            None => pass.sparse_gradients(first, network, labels),
         }
         let mut first = rows.is_none().then_some(first);
         let rows = labels.len() / network.target.label_width();
@@ -134,7 +137,7 @@ impl Descent {
         for (layer, own) in network.layers.iter_mut().zip(&mut pass.layers) {
             let (inputs, gradients) = (&own.inputs, &mut own.gradients);
             let first = first.take();
-            Arch::new().dispatch(Move { layer, first, inputs, gradients, rows, factor });
+            Arch::new().dispatch(UpdateLayer { layer, first, inputs, gradients, rows, factor });
         }
     }
 
@@ -143,7 +146,7 @@ impl Descent {
         for (number, (layer, shape)) in self.network.layers.iter().zip(shape.layers()).enumerate() {
             let weight = &mut parameters[shape.weight.clone()];
             match number == 0 && self.is_sparse {
-                true => self.first.end(weight, shape.inputs),
+                true => self.first.write_weights(weight, shape.inputs),
                 false => layer.forward.read_transposed(weight),
             }
             layer.bias.read_row(0, &mut parameters[shape.bias.clone()]);
@@ -152,7 +155,7 @@ impl Descent {
 }
 
 /// Adds the gradients of some records, times a factor, to a layer.
-struct Move<'a> {
+struct UpdateLayer<'a> {
     layer: &'a mut Layer,
     /// The first layer's weights and inputs, on the sparse path.
     first: Option<&'a mut SparseLayer>,
@@ -162,14 +165,14 @@ struct Move<'a> {
     factor: f32,
 }
 
-impl WithSimd for Move<'_> {
+impl WithSimd for UpdateLayer<'_> {
     type Output = ();
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
         let Self { layer, first, inputs, gradients, rows, factor } = self;
         let factor = simd.splat_f32s(factor);
-        for number in 0..gradients.count() {
+        for number in 0..gradients.panel_count() {
             let (bias, _) = S::as_mut_simd_f32s(&mut layer.bias.panel_mut(number)[0].0);
             for row in &mut gradients.panel_mut(number)[..rows] {
                 let (row, _) = S::as_mut_simd_f32s(&mut row.0);
@@ -214,12 +217,12 @@ mod tests {
             (784, vec![144], 10, 13),
         ] {
             let model = ModelSpec::Mlp(Mlp { hidden });
-            let shape = MlpShape::of(&model, inputs, outputs);
-            let start =
-                tributary_job::ParameterLayout::of(&model, inputs, outputs).initial_parameters(3);
+            let shape = MlpShape::new(&model, inputs, outputs);
+            let start = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
+                .initial_parameters(3);
             let end = |is_sparse, dense: Option<usize>| {
                 let mut descent = Descent::new(&shape, &Target::classes(outputs), &start, rows);
-                descent.begin(&shape, is_sparse);
+                descent.load_first_layer(&shape, is_sparse);
                 for step in 0..5 {
                     let mut values = mostly_zeros(rows * inputs, step);
                     if dense == Some(step) {
@@ -252,14 +255,14 @@ mod tests {
             (784, vec![128], 10, 13),
         ] {
             let model = ModelSpec::Mlp(Mlp { hidden });
-            let shape = MlpShape::of(&model, inputs, outputs);
+            let shape = MlpShape::new(&model, inputs, outputs);
             let mut trainer = ReferenceTrainer::new(&model, inputs, outputs);
-            let mut wanted =
-                tributary_job::ParameterLayout::of(&model, inputs, outputs).initial_parameters(3);
+            let mut wanted = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
+                .initial_parameters(3);
             let mut descent =
                 Descent::new(&shape, &Target::classes(outputs), &vec![9.0; wanted.len()], 2);
             descent.restart(&shape, &wanted, rows);
-            descent.begin(&shape, false);
+            descent.load_first_layer(&shape, false);
             for step in 0..5 {
                 let values: Vec<f32> =
                     (0..rows * inputs).map(|i| ((i + 31 * step) as f32 * 0.37).sin()).collect();

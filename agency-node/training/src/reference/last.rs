@@ -68,7 +68,7 @@ mod tests {
 
     fn model(hidden: &[u32], outputs: usize) -> (ModelSpec, MlpShape) {
         let model = ModelSpec::Mlp(family::Mlp { hidden: hidden.to_vec() });
-        let shape = MlpShape::of(&model, 3, outputs);
+        let shape = MlpShape::new(&model, 3, outputs);
         (model, shape)
     }
 
@@ -79,7 +79,7 @@ mod tests {
         let features = Rows::new(&values, 3).unwrap();
         for hidden in [&[][..], &[5], &[19, 33]] {
             let (model, shape) = model(hidden, 1);
-            let parameters = ParameterLayout::of(&model, 3, 1).initial_parameters(4);
+            let parameters = ParameterLayout::from_model(&model, 3, 1).initial_parameters(4);
             let found = last_layer(&shape, &parameters, features).unwrap();
             let said = ReferenceTrainer::new(&model, 3, 1).predict(&parameters, features).unwrap();
             assert_eq!(found.probabilities, said, "{hidden:?}");

@@ -31,7 +31,7 @@ use crate::numerics::clipping::{ClipNorm, Weighting};
 use crate::numerics::mlp::MlpShape;
 use crate::numerics::target::Target;
 use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError, check_call, check_parameters};
-use descent::{Descent, MOST_ROWS};
+use descent::{Descent, MAX_ROWS};
 pub use images::image_trainer;
 pub use last::{LastLayer, last_layer};
 use network::Network;
@@ -50,20 +50,20 @@ pub struct ReferenceTrainer {
     target: Target,
     threads: NonZeroUsize,
     scratch: ScratchBuffers,
-    descent: KeptDescent,
+    descent: DescentBuffers,
 }
 
 /// The buffers of the last descent, for reuse. A clone is empty, and `Debug` hides the contents.
 #[derive(Default)]
-struct KeptDescent(Option<Descent>);
+struct DescentBuffers(Option<Descent>);
 
-impl Clone for KeptDescent {
+impl Clone for DescentBuffers {
     fn clone(&self) -> Self {
         Self::default()
     }
 }
 
-impl fmt::Debug for KeptDescent {
+impl fmt::Debug for DescentBuffers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("KeptDescent").finish_non_exhaustive()
     }
@@ -71,20 +71,20 @@ impl fmt::Debug for KeptDescent {
 
 impl ReferenceTrainer {
     /// Creates a single-threaded trainer with the dimensions and objective of `data`.
-    pub fn of(model: &ModelSpec, data: &DataSpec) -> Self {
+    pub fn from_spec(model: &ModelSpec, data: &DataSpec) -> Self {
         let plain = Self::new(model, data.input_width(), data.output_width());
-        Self { target: Target::of(data).unwrap_or_else(|| plain.target.clone()), ..plain }
+        Self { target: Target::from_spec(data).unwrap_or_else(|| plain.target.clone()), ..plain }
     }
 
     /// A trainer for a model from `inputs` features to `outputs` logits of classes, on one thread.
     pub fn new(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
-        let shape = MlpShape::of(model, inputs, outputs);
+        let shape = MlpShape::new(model, inputs, outputs);
         Self {
             shape,
             target: Target::classes(outputs),
             threads: NonZeroUsize::MIN,
             scratch: ScratchBuffers::default(),
-            descent: KeptDescent::default(),
+            descent: DescentBuffers::default(),
         }
     }
 
@@ -120,21 +120,28 @@ impl ReferenceTrainer {
         let threads = self.threads.get().min(parts.len());
         let mut scratches: Vec<_> = (0..threads).map(|_| sums::scratch()).collect();
         let rows = parts.iter().map(Batch::len).max().unwrap_or_default();
-        let together = if threads == 1 { 1 } else { ScratchBuffers::together(&self.shape, rows) };
-        let group = parts.len().min(threads * together);
-        let passes = self.scratch.take(&self.shape, rows, group);
+        let microbatches_per_thread = if threads == 1 {
+            1
+        } else {
+            ScratchBuffers::microbatches_per_thread(&self.shape, rows)
+        };
+        let group = parts.len().min(threads * microbatches_per_thread);
+        let passes = self.scratch.acquire(&self.shape, rows, group);
         for parts in parts.chunks(group) {
             let passes = &mut passes[..parts.len()];
-            let each = parts.len().div_ceil(threads);
-            run_in_parallel(passes.chunks_mut(each).zip(parts.chunks(each)), |(passes, parts)| {
-                for (pass, part) in passes.iter_mut().zip(parts) {
-                    pass.learn(&network, part, weighting);
-                }
-            });
-            add(passes, &mut scratches, &mut sums);
+            let per_thread = parts.len().div_ceil(threads);
+            run_in_parallel(
+                passes.chunks_mut(per_thread).zip(parts.chunks(per_thread)),
+                |(passes, parts)| {
+                    for (pass, part) in passes.iter_mut().zip(parts) {
+                        pass.compute_weighted_gradients(&network, part, weighting);
+                    }
+                },
+            );
+            accumulate_passes(passes, &mut scratches, &mut sums);
             for pass in passes.iter() {
                 total.non_finite += pass.non_finite;
-                total.within += pass.within;
+                total.unclipped += pass.unclipped;
                 for (shape, layer) in self.shape.layers().iter().zip(&pass.layers) {
                     let sum = &mut total.sum[shape.bias.clone()];
                     let bias = layer.bias.iter().flat_map(|lanes| lanes.0);
@@ -145,17 +152,17 @@ impl ReferenceTrainer {
         for (shape, sum) in self.shape.layers().iter().zip(&sums) {
             sum.write(&mut total.sum[shape.weight.clone()]);
         }
-        self.scratch.leave(&self.shape);
+        self.scratch.free_if_large(&self.shape);
         Ok(total)
     }
 }
 
 /// Adds the weighted gradients of microbatches, in their order, with one thread per scratch buffer.
-fn add(passes: &[Pass], scratches: &mut [Vec<Column>], sums: &mut [LayerSum]) {
+fn accumulate_passes(passes: &[Pass], scratches: &mut [Vec<Column>], sums: &mut [LayerSum]) {
     let threads = scratches.len();
     let mut pieces: Vec<_> = scratches.iter_mut().map(|scratch| (scratch, Vec::new())).collect();
     for (layer, sum) in sums.iter_mut().enumerate() {
-        for ((_, shares), share) in pieces.iter_mut().zip(sum.shares(layer, threads)) {
+        for ((_, shares), share) in pieces.iter_mut().zip(sum.partitions(layer, threads)) {
             shares.push(share);
         }
     }
@@ -209,22 +216,22 @@ impl Trainer for ReferenceTrainer {
         learning_rate: f32,
         batches: &mut dyn Batches,
     ) -> Result<bool, TrainerError> {
-        let rows = batches.most_rows();
-        if rows > MOST_ROWS {
+        let rows = batches.max_rows();
+        if rows > MAX_ROWS {
             return Ok(false);
         }
         check_parameters(self.shape.dimension(), parameters)?;
         let mut descent = match self.descent.0.take() {
-            Some(mut kept) => {
-                kept.restart(&self.shape, parameters, rows);
-                kept
+            Some(mut reused) => {
+                reused.restart(&self.shape, parameters, rows);
+                reused
             }
             None => Descent::new(&self.shape, &self.target, parameters, rows),
         };
         descent.run(&self.shape, batches, learning_rate, parameters)?;
         self.descent.0 = Some(descent);
         // A fold has no early exit, so the compiler can vectorise it.
-        match parameters.iter().fold(true, |fine, value| fine & value.is_finite()) {
+        match parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {
             true => Ok(true),
             false => Err(TrainerError::NonFinite),
         }
@@ -243,16 +250,17 @@ impl Trainer for ReferenceTrainer {
             return Ok(out);
         }
         let network = Network::new(&self.shape, &self.target, parameters, false);
-        let each = parts.len().div_ceil(self.threads.get());
+        let per_thread = parts.len().div_ceil(self.threads.get());
         let rows = parts.first().map_or(0, Rows::len);
-        let passes = self.scratch.take(&self.shape, rows, parts.len().div_ceil(each));
-        let pieces = parts.chunks(each).zip(out.chunks_mut(each * MICROBATCH * outputs));
+        let passes = self.scratch.acquire(&self.shape, rows, parts.len().div_ceil(per_thread));
+        let pieces =
+            parts.chunks(per_thread).zip(out.chunks_mut(per_thread * MICROBATCH * outputs));
         run_in_parallel(passes.iter_mut().zip(pieces), |(pass, (parts, out))| {
             for (part, out) in parts.iter().zip(out.chunks_mut(MICROBATCH * outputs)) {
                 pass.predict(&network, *part, out);
             }
         });
-        self.scratch.leave(&self.shape);
+        self.scratch.free_if_large(&self.shape);
         Ok(out)
     }
 }
@@ -260,7 +268,7 @@ impl Trainer for ReferenceTrainer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::conformance::Told;
+    use crate::conformance::LabelKind;
     use tributary_job::family;
     use tributary_job::spec::LabelSpec;
 
@@ -276,19 +284,19 @@ mod tests {
         let mut weighted = LabelSpec::binary("y", "1", "0");
         weighted.class_weights = [("1".to_owned(), 4.0)].into();
         for (label, told) in [
-            (weighted, Told::Weighted(0.25)),
-            (LabelSpec::number("y", 0.0, 1.0), Told::Number),
-            (LabelSpec::count("y", 9.0), Told::Count),
+            (weighted, LabelKind::Weighted(0.25)),
+            (LabelSpec::number("y", 0.0, 1.0), LabelKind::Number),
+            (LabelSpec::count("y", 9.0), LabelKind::Count),
         ] {
             let data = DataSpec::new(label, Vec::new());
             let make = |model: &ModelSpec, inputs, outputs| -> Box<dyn Trainer> {
-                let target = Target::of(&data).unwrap();
+                let target = Target::from_spec(&data).unwrap();
                 Box::new(ReferenceTrainer {
                     target,
                     ..ReferenceTrainer::new(model, inputs, outputs)
                 })
             };
-            crate::conformance::suite_of_labels(&make, told);
+            crate::conformance::suite_for_labels(&make, told);
         }
     }
 
@@ -310,8 +318,8 @@ mod tests {
     fn threads_change_no_bit() {
         let (inputs, outputs) = (19, 3);
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![33, 9] });
-        let parameters =
-            tributary_job::ParameterLayout::of(&model, inputs, outputs).initial_parameters(3);
+        let parameters = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
+            .initial_parameters(3);
         let rows = 19 * MICROBATCH + 5;
         let values: Vec<f32> = (0..rows * inputs).map(|i| (i as f32 * 0.37).sin() * 2.0).collect();
         let labels: Vec<f32> = (0..rows).map(|i| (i % outputs) as f32).collect();

@@ -60,7 +60,7 @@ impl Network {
     }
 
     /// Copies all parameters except the first layer's weights in place from a network of the same shape.
-    pub(super) fn copy_above_first_weights(&mut self, other: &Self) {
+    pub(super) fn copy_except_first_weights(&mut self, other: &Self) {
         for (number, (layer, other)) in self.layers.iter_mut().zip(&other.layers).enumerate() {
             if number > 0 {
                 layer.forward.copy_from(&other.forward);
@@ -73,7 +73,7 @@ impl Network {
     }
 
     /// Overwrites all parameters except the first layer's weights in place.
-    pub(super) fn overwrite_above_first_weights(&mut self, shape: &MlpShape, parameters: &[f32]) {
+    pub(super) fn overwrite_except_first_weights(&mut self, shape: &MlpShape, parameters: &[f32]) {
         for (number, (layer, shape)) in self.layers.iter_mut().zip(shape.layers()).enumerate() {
             if number > 0 {
                 layer.fill(&parameters[shape.weight.clone()]);

@@ -11,7 +11,7 @@ use pulp::{Arch, Simd, WithSimd};
 use super::panels::{LANES, Panels};
 
 /// Number of rows processed together. Matrices need this many padding rows, whose contents are ignored.
-pub(super) const BESIDE: usize = 8;
+pub(super) const ROW_BLOCK: usize = 8;
 
 /// Sums per row, one register of 512 bits.
 const PARTS: usize = 8;
@@ -19,7 +19,7 @@ const PARTS: usize = 8;
 /// Adds each record's squared gradient norm for one linear layer with bias, `|g|^2 (|a|^2 + 1)` (Goodfellow
 /// 2015), to `out`.
 pub(super) fn add_squared_norms(inputs: &Panels<f32>, gradients: &Panels<f32>, out: &mut [f64]) {
-    Arch::new().dispatch(Records { inputs, gradients, out });
+    Arch::new().dispatch(RecordNorms { inputs, gradients, out });
 }
 
 /// Squared norm of a unit's summed gradient for one linear layer with bias: `sum_ij (g_i . g_j)(a_i . a_j +
@@ -30,50 +30,50 @@ pub(super) fn squared_sum(
     gradients: &Panels<f32>,
     unit: Range<usize>,
 ) -> f64 {
-    Arch::new().dispatch(Pairs { inputs, gradients, unit })
+    Arch::new().dispatch(UnitNorm { inputs, gradients, unit })
 }
 
-struct Records<'a> {
+struct RecordNorms<'a> {
     inputs: &'a Panels<f32>,
     gradients: &'a Panels<f32>,
     out: &'a mut [f64],
 }
 
-struct Pairs<'a> {
+struct UnitNorm<'a> {
     inputs: &'a Panels<f32>,
     gradients: &'a Panels<f32>,
     unit: Range<usize>,
 }
 
-impl WithSimd for Records<'_> {
+impl WithSimd for RecordNorms<'_> {
     type Output = ();
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        for first in (0..self.out.len()).step_by(BESIDE) {
+        for first in (0..self.out.len()).step_by(ROW_BLOCK) {
             let a = dots(simd, self.inputs, first, None);
             let g = dots(simd, self.gradients, first, None);
             let out = &mut self.out[first..];
-            for row in 0..out.len().min(BESIDE) {
+            for row in 0..out.len().min(ROW_BLOCK) {
                 out[row] += g[row] * (a[row] + 1.0);
             }
         }
     }
 }
 
-impl WithSimd for Pairs<'_> {
+impl WithSimd for UnitNorm<'_> {
     type Output = f64;
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) -> f64 {
         let mut total = 0.0;
         for i in self.unit.clone() {
-            for first in (self.unit.start..=i).step_by(BESIDE) {
+            for first in (self.unit.start..=i).step_by(ROW_BLOCK) {
                 let a = dots(simd, self.inputs, first, Some(i));
                 let g = dots(simd, self.gradients, first, Some(i));
-                for j in 0..BESIDE.min(i + 1 - first) {
-                    let both = if first + j == i { 1.0 } else { 2.0 };
-                    total += both * g[j] * (a[j] + 1.0);
+                for j in 0..ROW_BLOCK.min(i + 1 - first) {
+                    let multiplicity = if first + j == i { 1.0 } else { 2.0 };
+                    total += multiplicity * g[j] * (a[j] + 1.0);
                 }
             }
         }
@@ -88,13 +88,13 @@ fn dots<S: Simd>(
     values: &Panels<f32>,
     first: usize,
     other: Option<usize>,
-) -> [f64; BESIDE] {
+) -> [f64; ROW_BLOCK] {
     // As many registers as eight sums take with this instruction set; the others are not used.
-    let mut sums = [[simd.splat_f64s(0.0); PARTS]; BESIDE];
-    for number in 0..values.count() {
+    let mut sums = [[simd.splat_f64s(0.0); PARTS]; ROW_BLOCK];
+    for number in 0..values.panel_count() {
         let panel = values.panel(number);
-        let Some(rows) = panel[first..].first_chunk::<BESIDE>() else { break };
-        for row in 0..BESIDE {
+        let Some(rows) = panel[first..].first_chunk::<ROW_BLOCK>() else { break };
+        for row in 0..ROW_BLOCK {
             let (x, y) = (&rows[row].0, &panel[other.unwrap_or(first + row)].0);
             for half in 0..LANES / PARTS {
                 let (mut wide_x, mut wide_y) = ([0.0; PARTS], [0.0; PARTS]);
@@ -109,8 +109,8 @@ fn dots<S: Simd>(
             }
         }
     }
-    let mut out = [0.0; BESIDE];
-    for row in 0..BESIDE {
+    let mut out = [0.0; ROW_BLOCK];
+    for row in 0..ROW_BLOCK {
         let mut sum = sums[row][0];
         for part in 1..PARTS / S::F64_LANES {
             sum = simd.add_f64s(sum, sums[row][part]);
@@ -135,10 +135,10 @@ mod tests {
         ) {
             let (a, g) = values.split_at(12 * 19);
             let (mut inputs, mut gradients) =
-                (Panels::new(12 + BESIDE, 19), Panels::new(12 + BESIDE, 3));
+                (Panels::new(12 + ROW_BLOCK, 19), Panels::new(12 + ROW_BLOCK, 3));
             for (matrix, values) in [(&mut inputs, a), (&mut gradients, g)] {
                 // Padding rows must not affect the result.
-                matrix.fill(&vec![f32::NAN; (12 + BESIDE) * values.len() / 12]);
+                matrix.fill(&vec![f32::NAN; (12 + ROW_BLOCK) * values.len() / 12]);
                 matrix.fill(values);
             }
             let (mut sum, mut single) = ([0.0f64; 3 * 20], 0.0);
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn a_norm_has_the_same_bits_in_every_place() {
         let row: Vec<f32> = (0..37).map(|i| (i as f32 * 0.7).sin()).collect();
-        let mut matrix = Panels::new(40 + BESIDE, row.len());
+        let mut matrix = Panels::new(40 + ROW_BLOCK, row.len());
         matrix.fill(&row.repeat(40));
         let mut norms = [0.0; 40];
         add_squared_norms(&matrix, &matrix, &mut norms);

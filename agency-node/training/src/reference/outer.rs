@@ -35,7 +35,7 @@ pub(super) fn add_products<S: Simd>(
     rows: usize,
     out: &mut Panels<f32>,
 ) {
-    for number in 0..out.count() {
+    for number in 0..out.panel_count() {
         let (right, out) = (&right.panel(number)[..rows], out.panel_mut(number));
         let mut row = 0;
         while row < rows {

@@ -27,7 +27,7 @@ impl<T: Copy + Default> Panels<T> {
     }
 
     /// Resizes the matrix, reusing its allocation. It is zeroed if the shape changes.
-    pub(super) fn fit(&mut self, rows: usize, width: usize) {
+    pub(super) fn resize(&mut self, rows: usize, width: usize) {
         if (self.rows, self.width) != (rows, width) {
             self.values.clear();
             self.values.resize(rows * width.div_ceil(LANES), Lanes([T::default(); LANES]));
@@ -53,7 +53,7 @@ impl<T: Copy + Default> Panels<T> {
 
     /// Number of panels.
     #[inline]
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn panel_count(&self) -> usize {
         self.width.div_ceil(LANES)
     }
 
@@ -163,8 +163,8 @@ impl<T: Copy + Default> Panels<T> {
 
     /// Overwrites a row with all lanes of its panels.
     #[inline(always)]
-    pub(super) fn write_whole_row(&mut self, row: usize, values: &[T]) {
-        for panel in 0..self.count() {
+    pub(super) fn write_padded_row(&mut self, row: usize, values: &[T]) {
+        for panel in 0..self.panel_count() {
             if let Some(values) = values[panel * LANES..].first_chunk::<LANES>() {
                 self.values[panel * self.rows + row].0 = *values;
             }

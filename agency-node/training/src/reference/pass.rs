@@ -9,9 +9,9 @@ use std::convert::Infallible;
 use pulp::{Arch, Simd, WithSimd};
 
 use super::network::Network;
-use super::norms::{BESIDE, add_squared_norms, squared_sum};
+use super::norms::{ROW_BLOCK, add_squared_norms, squared_sum};
 use super::panels::{LANES, Lanes, Panels};
-use super::product::{After, finish_rows, product};
+use super::product::{Epilogue, finish_rows, product};
 use super::sparse_layer::SparseLayer;
 use super::sums::{WIDTH, store_wide};
 use crate::batch::{Batch, Rows};
@@ -27,7 +27,7 @@ pub(super) struct Pass {
     /// Units without a finite gradient.
     pub(super) non_finite: usize,
     /// Units that were not clipped.
-    pub(super) within: usize,
+    pub(super) unclipped: usize,
     pub(super) layers: Vec<LayerPass>,
     outputs: usize,
     /// One row of logits.
@@ -49,7 +49,7 @@ pub(super) struct LayerPass {
 impl Pass {
     /// Allocates buffers for microbatches of up to `rows` records.
     pub(super) fn new(shape: &MlpShape, rows: usize) -> Self {
-        let capacity = rows + BESIDE;
+        let capacity = rows + ROW_BLOCK;
         let layer = |layer: &LinearShape| LayerPass {
             inputs: Panels::new(capacity, layer.inputs),
             gradients: Panels::new(capacity, layer.outputs),
@@ -60,7 +60,7 @@ impl Pass {
             capacity: rows,
             rows: 0,
             non_finite: 0,
-            within: 0,
+            unclipped: 0,
             layers: shape.layers().iter().map(layer).collect(),
             outputs: shape.outputs(),
             logits: vec![0.0; shape.outputs()],
@@ -79,16 +79,17 @@ impl Pass {
             padded(layer.inputs) * size_of::<f32>()
                 + padded(layer.outputs) * (size_of::<f32>() + size_of::<f64>())
         };
-        (rows + BESIDE) * shape.layers().iter().map(layer).sum::<usize>()
+        (rows + ROW_BLOCK) * shape.layers().iter().map(layer).sum::<usize>()
     }
 
-    /// Writes the predictions, row major: see [`Target::say`](crate::Target::say).
+    /// Writes the predictions, row major: see
+    /// [`Target::convert_to_predictions`](crate::Target::convert_to_predictions).
     pub(super) fn predict(&mut self, network: &Network, rows: Rows<'_>, out: &mut [f32]) {
         self.forward(network, rows);
         let Some(LayerPass { gradients: logits, .. }) = self.layers.last() else { return };
         for (row, out) in out.chunks_exact_mut(self.outputs).enumerate() {
             logits.read_row(row, out);
-            network.target.say(out);
+            network.target.convert_to_predictions(out);
         }
     }
 
@@ -99,28 +100,33 @@ impl Pass {
     }
 
     /// As [`Pass::gradients`], with a sparse first layer that holds the inputs.
-    pub(super) fn gradients_above(
+    pub(super) fn sparse_gradients(
         &mut self,
         first: &SparseLayer,
         network: &Network,
         labels: &[f32],
     ) {
         self.rows = labels.len() / network.target.label_width();
-        if let ([own, above @ ..], [layer, ..]) = (&mut self.layers[..], &network.layers[..]) {
-            let (after, out) = outputs(own, above);
+        if let ([current, above @ ..], [layer, ..]) = (&mut self.layers[..], &network.layers[..]) {
+            let (epilogue, out) = outputs(current, above);
             first.forward(&layer.bias, out);
-            finish_rows(after, self.rows, out);
+            finish_rows(epilogue, self.rows, out);
         }
         self.forward_from(1, network);
         self.backward(network, labels);
     }
 
     /// Computes the gradients of a microbatch and multiplies them by the records' weights.
-    pub(super) fn learn(&mut self, network: &Network, batch: &Batch<'_>, weighting: Weighting) {
+    pub(super) fn compute_weighted_gradients(
+        &mut self,
+        network: &Network,
+        batch: &Batch<'_>,
+        weighting: Weighting,
+    ) {
         self.gradients(network, batch.rows(), batch.labels());
         let weights = self.weights(batch, weighting);
-        (self.non_finite, self.within) = (weights.non_finite, weights.within);
-        self.layers.iter_mut().for_each(|layer| layer.weigh(&weights.rows));
+        (self.non_finite, self.unclipped) = (weights.non_finite, weights.unclipped);
+        self.layers.iter_mut().for_each(|layer| layer.apply_weights(&weights.rows));
     }
 
     /// Computes every layer's inputs, and stores the logits in the last layer's gradient buffer.
@@ -135,11 +141,11 @@ impl Pass {
     /// Continues the forward pass from layer `first`, whose inputs are already set.
     fn forward_from(&mut self, first: usize, network: &Network) {
         for (number, layer) in network.layers.iter().enumerate().skip(first) {
-            let [own, above @ ..] = &mut self.layers[number..] else { break };
-            let inputs = std::mem::take(&mut own.inputs);
-            let (after, out) = outputs(own, above);
-            product(&inputs, &layer.forward, Some(&layer.bias), after, self.rows, out);
-            own.inputs = inputs;
+            let [current, above @ ..] = &mut self.layers[number..] else { break };
+            let inputs = std::mem::take(&mut current.inputs);
+            let (epilogue, out) = outputs(current, above);
+            product(&inputs, &layer.forward, Some(&layer.bias), epilogue, self.rows, out);
+            current.inputs = inputs;
         }
     }
 
@@ -161,10 +167,11 @@ impl Pass {
             }
         }
         for layer in network.layers.iter().rev() {
-            let Some((own, below)) = layers.split_last_mut() else { break };
+            let Some((current, below)) = layers.split_last_mut() else { break };
             if let (Some(weight), Some(below)) = (&layer.backward, below.last_mut()) {
-                let (after, out) = (After::Cut(&own.inputs), &mut below.gradients);
-                product(&own.gradients, weight, None, after, self.rows, out);
+                let (epilogue, out) =
+                    (Epilogue::ReluBackward(&current.inputs), &mut below.gradients);
+                product(&current.gradients, weight, None, epilogue, self.rows, out);
             }
             layers = below;
         }
@@ -186,39 +193,39 @@ impl Pass {
 
 /// Returns a layer's activation and output buffer: the next layer's inputs, or the last layer's gradient buffer.
 fn outputs<'a>(
-    own: &'a mut LayerPass,
+    current: &'a mut LayerPass,
     above: &'a mut [LayerPass],
-) -> (After<'a>, &'a mut Panels<f32>) {
+) -> (Epilogue<'a>, &'a mut Panels<f32>) {
     match above.first_mut() {
-        Some(above) => (After::Rectify, &mut above.inputs),
-        None => (After::Nothing, &mut own.gradients),
+        Some(above) => (Epilogue::Relu, &mut above.inputs),
+        None => (Epilogue::Identity, &mut current.gradients),
     }
 }
 
 impl LayerPass {
     /// Multiplies each record's gradient by its weight. A record without one leaves exact zeros.
-    fn weigh(&mut self, weights: &[Option<f64>]) {
+    fn apply_weights(&mut self, weights: &[Option<f64>]) {
         for (row, _) in weights.iter().enumerate().filter(|(_, weight)| weight.is_none()) {
             // Zero times NaN is NaN: clear both sides before any product.
             self.inputs.clear_row(row);
             self.gradients.clear_row(row);
         }
-        Arch::new().dispatch(Weigh { layer: self, weights });
+        Arch::new().dispatch(ApplyWeights { layer: self, weights });
     }
 }
 
-struct Weigh<'a> {
+struct ApplyWeights<'a> {
     layer: &'a mut LayerPass,
     weights: &'a [Option<f64>],
 }
 
-impl WithSimd for Weigh<'_> {
+impl WithSimd for ApplyWeights<'_> {
     type Output = ();
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
         let LayerPass { gradients, weighted, bias, .. } = self.layer;
-        for number in 0..gradients.count() {
+        for number in 0..gradients.panel_count() {
             let (from, to) = (gradients.panel(number), weighted.panel_mut(number));
             for half in 0..LANES / WIDTH {
                 let mut sums = [simd.splat_f64s(0.0); WIDTH];

@@ -14,12 +14,12 @@ const DEPTH: usize = 16 * LANES;
 
 /// An elementwise operation applied to the finished product.
 #[derive(Clone, Copy)]
-pub(super) enum After<'a> {
-    Nothing,
+pub(super) enum Epilogue<'a> {
+    Identity,
     /// ReLU. NaN propagates, so that a non-finite record is detected.
-    Rectify,
+    Relu,
     /// The backward pass of ReLU: zero wherever the given forward output is zero.
-    Cut(&'a Panels<f32>),
+    ReluBackward(&'a Panels<f32>),
 }
 
 /// `start + left * right` for the first `rows` rows, or `left * right` without a start. Shapes: `left`
@@ -28,33 +28,49 @@ pub(super) fn product(
     left: &Panels<f32>,
     right: &Panels<f32>,
     start: Option<&Panels<f32>>,
-    after: After<'_>,
+    epilogue: Epilogue<'_>,
     rows: usize,
     out: &mut Panels<f32>,
 ) {
-    Arch::new().dispatch(Product { left, right, start, adds: false, after, rows, out });
+    Arch::new().dispatch(Product {
+        left,
+        right,
+        start,
+        accumulates: false,
+        after: epilogue,
+        rows,
+        out,
+    });
 }
 
 /// `out += left * right`, with the shapes of [`product`].
 pub(super) fn add_product(left: &Panels<f32>, right: &Panels<f32>, out: &mut Panels<f32>) {
-    let (after, rows) = (After::Nothing, out.rows());
-    Arch::new().dispatch(Product { left, right, start: None, adds: true, after, rows, out });
+    let (epilogue, rows) = (Epilogue::Identity, out.rows());
+    Arch::new().dispatch(Product {
+        left,
+        right,
+        start: None,
+        accumulates: true,
+        after: epilogue,
+        rows,
+        out,
+    });
 }
 
 /// Applies only the epilogue of [`product`] to the first `rows` rows.
-pub(super) fn finish_rows(after: After<'_>, rows: usize, out: &mut Panels<f32>) {
-    struct Finish<'a>(After<'a>, usize, &'a mut Panels<f32>);
+pub(super) fn finish_rows(epilogue: Epilogue<'_>, rows: usize, out: &mut Panels<f32>) {
+    struct Finish<'a>(Epilogue<'a>, usize, &'a mut Panels<f32>);
     impl WithSimd for Finish<'_> {
         type Output = ();
 
         #[inline(always)]
         fn with_simd<S: Simd>(self, simd: S) {
-            for number in 0..self.2.count() {
-                finish(simd, self.0, number, &mut self.2.panel_mut(number)[..self.1]);
+            for number in 0..self.2.panel_count() {
+                apply_epilogue(simd, self.0, number, &mut self.2.panel_mut(number)[..self.1]);
             }
         }
     }
-    Arch::new().dispatch(Finish(after, rows, out));
+    Arch::new().dispatch(Finish(epilogue, rows, out));
 }
 
 struct Product<'a> {
@@ -62,8 +78,8 @@ struct Product<'a> {
     right: &'a Panels<f32>,
     start: Option<&'a Panels<f32>>,
     /// Whether sums start from what is in `out`.
-    adds: bool,
-    after: After<'a>,
+    accumulates: bool,
+    after: Epilogue<'a>,
     rows: usize,
     out: &'a mut Panels<f32>,
 }
@@ -86,15 +102,15 @@ impl WithSimd for Product<'_> {
 impl Product<'_> {
     #[inline(always)]
     fn run<S: Simd, const ROWS: usize, const PARTS: usize>(self, simd: S) {
-        let Self { left, right, start, adds, after, rows, out } = self;
+        let Self { left, right, start, accumulates, after: epilogue, rows, out } = self;
         let inner = right.rows();
         for first in (0..inner).step_by(DEPTH) {
             let end = inner.min(first + DEPTH);
-            for number in 0..out.count() {
+            for number in 0..out.panel_count() {
                 let right = &right.panel(number)[first..end];
                 let out = &mut out.panel_mut(number)[..rows];
                 let start = start.map_or([0.0; LANES], |start| start.panel(number)[0].0);
-                let start = (first == 0 && !adds).then_some(&start);
+                let start = (first == 0 && !accumulates).then_some(&start);
                 let mut row = 0;
                 while row < rows {
                     let out = &mut out[row..];
@@ -114,7 +130,7 @@ impl Product<'_> {
                     };
                 }
                 if end == inner {
-                    finish(simd, after, number, out);
+                    apply_epilogue(simd, epilogue, number, out);
                 }
             }
         }
@@ -188,11 +204,11 @@ fn parts<S: Simd, const PARTS: usize>(simd: S, lanes: &[f32; LANES]) -> [S::f32s
 
 /// Applies the epilogue to one panel.
 #[inline(always)]
-fn finish<S: Simd>(simd: S, after: After<'_>, number: usize, out: &mut [Lanes<f32>]) {
+fn apply_epilogue<S: Simd>(simd: S, epilogue: Epilogue<'_>, number: usize, out: &mut [Lanes<f32>]) {
     let zero = simd.splat_f32s(0.0);
-    match after {
-        After::Nothing => {}
-        After::Rectify => {
+    match epilogue {
+        Epilogue::Identity => {}
+        Epilogue::Relu => {
             for row in 0..out.len() {
                 let (out, _) = S::as_mut_simd_f32s(&mut out[row].0);
                 for part in 0..out.len() {
@@ -201,7 +217,7 @@ fn finish<S: Simd>(simd: S, after: After<'_>, number: usize, out: &mut [Lanes<f3
                 }
             }
         }
-        After::Cut(outputs) => {
+        Epilogue::ReluBackward(outputs) => {
             let outputs = &outputs.panel(number)[..out.len()];
             for row in 0..out.len() {
                 let (outputs, _) = S::as_simd_f32s(&outputs[row].0);
@@ -247,7 +263,7 @@ mod tests {
                 out.fill(&vec![5.0; (count + 1) * width]);
                 let (a, b) = (matrix(&left, count, inner), matrix(&right, inner, width));
                 let first = matrix(&start, 1, width);
-                product(&a, &b, Some(&first), After::Nothing, count, &mut out);
+                product(&a, &b, Some(&first), Epilogue::Identity, count, &mut out);
                 let found = rows(&out, count + 1, width);
                 for (i, found) in found[..count * width].iter().enumerate() {
                     let (row, column) = (&left[i / width * inner..][..inner], i % width);
@@ -267,11 +283,11 @@ mod tests {
         let values = [-1.0, -0.0, 0.0, 2.0, f32::NAN];
         let left = matrix(&values, 5, 1);
         let mut out = Panels::new(5, 1);
-        product(&left, &one, None, After::Rectify, 5, &mut out);
+        product(&left, &one, None, Epilogue::Relu, 5, &mut out);
         let found = rows(&out, 5, 1);
         assert!(found[..4] == [0.0, 0.0, 0.0, 2.0] && found[4].is_nan());
         let outputs = matrix(&[0.0, 3.0, -0.0, f32::NAN, 0.0], 5, 1);
-        product(&left, &one, None, After::Cut(&outputs), 5, &mut out);
+        product(&left, &one, None, Epilogue::ReluBackward(&outputs), 5, &mut out);
         assert_eq!(rows(&out, 5, 1), [0.0, 0.0, 0.0, 2.0, 0.0]);
     }
 
@@ -281,7 +297,7 @@ mod tests {
         for (inner, width) in [(1, 9), (8, 1), (9, 17), (17, 7), (85, 64), (270, 8)] {
             let (row, right) = (values(inner, 4), matrix(&values(inner * width, 5), inner, width));
             let mut alone = Panels::new(1, width);
-            product(&matrix(&row, 1, inner), &right, None, After::Nothing, 1, &mut alone);
+            product(&matrix(&row, 1, inner), &right, None, Epilogue::Identity, 1, &mut alone);
             let alone = rows(&alone, 1, width);
             for count in [2, 5, 6, 8, 12, 14, 16, 27, 64, 90] {
                 let mut out = Panels::new(count, width);
@@ -289,7 +305,7 @@ mod tests {
                     &matrix(&row.repeat(count), count, inner),
                     &right,
                     None,
-                    After::Nothing,
+                    Epilogue::Identity,
                     count,
                     &mut out,
                 );
@@ -301,7 +317,7 @@ mod tests {
                     &matrix(&others, count, inner),
                     &right,
                     None,
-                    After::Nothing,
+                    Epilogue::Identity,
                     count,
                     &mut out,
                 );

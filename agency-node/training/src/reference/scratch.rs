@@ -8,7 +8,7 @@ use super::pass::Pass;
 use crate::numerics::mlp::MlpShape;
 
 /// Maximum bytes per thread that are kept between calls, or used for more than one microbatch.
-const KEPT_BYTES: usize = 1 << 22;
+const MAX_RETAINED_BYTES: usize = 1 << 22;
 
 /// Buffers for several microbatches. A clone is empty, and `Debug` hides the contents.
 #[derive(Default)]
@@ -17,12 +17,12 @@ pub(super) struct ScratchBuffers(Vec<Pass>);
 impl ScratchBuffers {
     /// Returns how many microbatches of `rows` records a thread computes before they are summed. Using all retained
     /// memory lets threads synchronise less often.
-    pub(super) fn together(shape: &MlpShape, rows: usize) -> usize {
-        (KEPT_BYTES / Pass::bytes(shape, rows)).max(1)
+    pub(super) fn microbatches_per_thread(shape: &MlpShape, rows: usize) -> usize {
+        (MAX_RETAINED_BYTES / Pass::bytes(shape, rows)).max(1)
     }
 
     /// Returns buffers for `count` microbatches of `rows` records.
-    pub(super) fn take(&mut self, shape: &MlpShape, rows: usize, count: usize) -> &mut [Pass] {
+    pub(super) fn acquire(&mut self, shape: &MlpShape, rows: usize, count: usize) -> &mut [Pass] {
         if self.0.len() < count || self.0.iter().any(|pass| pass.capacity() < rows) {
             self.0 = (0..count).map(|_| Pass::new(shape, rows)).collect();
         }
@@ -30,9 +30,9 @@ impl ScratchBuffers {
     }
 
     /// Frees the buffers if they are too large to retain.
-    pub(super) fn leave(&mut self, shape: &MlpShape) {
+    pub(super) fn free_if_large(&mut self, shape: &MlpShape) {
         let rows = self.0.first().map_or(0, Pass::capacity);
-        if Pass::bytes(shape, rows) > KEPT_BYTES {
+        if Pass::bytes(shape, rows) > MAX_RETAINED_BYTES {
             self.0 = Vec::new();
         }
     }

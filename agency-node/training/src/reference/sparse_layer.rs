@@ -24,12 +24,12 @@ pub(super) struct SparseLayer {
 
 impl SparseLayer {
     /// Invalidates the cached initial weights.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn invalidate_origin(&mut self) {
         self.origin.clear();
     }
 
     /// Resets the layer to its initial weights. `weights`, `[outputs, inputs]`, is read only if none are cached.
-    pub(super) fn begin(&mut self, weights: &[f32], inputs: usize) {
+    pub(super) fn reset_weights(&mut self, weights: &[f32], inputs: usize) {
         if self.origin.is_empty() {
             self.width = (weights.len() / inputs).div_ceil(LANES);
             self.origin.resize(inputs * self.width, Lanes([0.0; LANES]));
@@ -44,7 +44,7 @@ impl SparseLayer {
     }
 
     /// Writes the current weights as `[outputs, inputs]`.
-    pub(super) fn end(&self, weights: &mut [f32], inputs: usize) {
+    pub(super) fn write_weights(&self, weights: &mut [f32], inputs: usize) {
         /// Rows that stay in the cache while their columns are read.
         const BLOCK: usize = 32;
         let (width, outputs) = (self.width, weights.len() / inputs);
@@ -65,19 +65,19 @@ impl SparseLayer {
     pub(super) fn forward(&self, bias: &Panels<f32>, out: &mut Panels<f32>) {
         let Self { weights, width, inputs, .. } = self;
         let work = Forward { weights, width: *width, bias, out };
-        Arch::new().dispatch(Through { inputs, width: *width, work });
+        Arch::new().dispatch(KernelLoop { inputs, width: *width, work });
     }
 
     /// Adds the outer products of the inputs and the scaled output gradients, `[records, outputs]`, to the weights.
-    pub(super) fn step(&mut self, moves: &Panels<f32>) {
+    pub(super) fn step(&mut self, deltas: &Panels<f32>) {
         let Self { weights, width, inputs, .. } = self;
-        let work = Step { weights, width: *width, moves };
-        Arch::new().dispatch(Through { inputs, width: *width, work });
+        let work = Step { weights, width: *width, deltas };
+        Arch::new().dispatch(KernelLoop { inputs, width: *width, work });
     }
 }
 
 /// A kernel over one record's inputs and `PLACES` output panels, which stay in registers.
-trait Work {
+trait SparseKernel {
     fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
         &mut self,
         simd: S,
@@ -88,13 +88,13 @@ trait Work {
 }
 
 /// Runs a kernel on all records and output panels.
-struct Through<'a, W> {
+struct KernelLoop<'a, W> {
     inputs: &'a SparseRows,
     width: usize,
     work: W,
 }
 
-impl<W: Work> WithSimd for Through<'_, W> {
+impl<W: SparseKernel> WithSimd for KernelLoop<'_, W> {
     type Output = ();
 
     #[inline(always)]
@@ -109,7 +109,7 @@ impl<W: Work> WithSimd for Through<'_, W> {
     }
 }
 
-impl<W: Work> Through<'_, W> {
+impl<W: SparseKernel> KernelLoop<'_, W> {
     #[inline(always)]
     fn run<S: Simd, const PLACES: usize, const PARTS: usize>(mut self, simd: S) {
         for (row, inputs) in self.inputs.rows().enumerate() {
@@ -133,7 +133,7 @@ struct Forward<'a> {
     out: &'a mut Panels<f32>,
 }
 
-impl Work for Forward<'_> {
+impl SparseKernel for Forward<'_> {
     #[inline(always)]
     fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
         &mut self,
@@ -168,10 +168,10 @@ impl Work for Forward<'_> {
 struct Step<'a> {
     weights: &'a mut [Lanes<f32>],
     width: usize,
-    moves: &'a Panels<f32>,
+    deltas: &'a Panels<f32>,
 }
 
-impl Work for Step<'_> {
+impl SparseKernel for Step<'_> {
     #[inline(always)]
     fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
         &mut self,
@@ -180,7 +180,7 @@ impl Work for Step<'_> {
         row: usize,
         first: usize,
     ) {
-        let moves = load::<S, PLACES, PARTS>(simd, self.moves, row, first);
+        let deltas = load::<S, PLACES, PARTS>(simd, self.deltas, row, first);
         for number in 0..inputs.len().min(values.len()) {
             let value = simd.splat_f32s(values[number]);
             let weights = &mut self.weights[inputs[number] as usize * self.width + first..];
@@ -188,7 +188,7 @@ impl Work for Step<'_> {
             for place in 0..PLACES {
                 let (weights, _) = S::as_mut_simd_f32s(&mut weights[place].0);
                 for part in 0..PARTS {
-                    weights[part] = simd.mul_add_e_f32s(value, moves[place][part], weights[part]);
+                    weights[part] = simd.mul_add_e_f32s(value, deltas[place][part], weights[part]);
                 }
             }
         }

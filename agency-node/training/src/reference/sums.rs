@@ -34,7 +34,7 @@ pub(super) struct LayerSum {
 }
 
 /// Some strips of a layer, for one thread.
-pub(super) struct Share<'a> {
+pub(super) struct SumPartition<'a> {
     pub(super) layer: usize,
     first: usize,
     outputs: usize,
@@ -54,11 +54,15 @@ impl LayerSum {
     }
 
     /// Splits the sum into at most `count` nearly equal parts.
-    pub(super) fn shares(&mut self, layer: usize, count: usize) -> impl Iterator<Item = Share<'_>> {
+    pub(super) fn partitions(
+        &mut self,
+        layer: usize,
+        count: usize,
+    ) -> impl Iterator<Item = SumPartition<'_>> {
         let (outputs, strips) = (self.outputs.max(1), self.inputs.div_ceil(WIDTH));
         let each = strips.div_ceil(count.max(1)).max(1);
         let parts = self.strips.chunks_mut(each * outputs).enumerate();
-        parts.map(move |(i, strips)| Share { layer, first: i * each, outputs, strips })
+        parts.map(move |(i, strips)| SumPartition { layer, first: i * each, outputs, strips })
     }
 
     /// Writes the sum into a weight matrix, `[outputs, inputs]` row major.
@@ -71,7 +75,7 @@ impl LayerSum {
     }
 }
 
-impl Share<'_> {
+impl SumPartition<'_> {
     /// Adds `weighted^T inputs` over the first `rows` rows: `weighted` has the output gradients times the
     /// records' weights, `[rows, outputs]`, and `inputs` is `[rows, inputs]`.
     pub(super) fn add(
@@ -86,7 +90,7 @@ impl Share<'_> {
 }
 
 struct Outer<'a, 'b> {
-    share: &'a mut Share<'b>,
+    share: &'a mut SumPartition<'b>,
     inputs: &'a Panels<f32>,
     weighted: &'a Panels<f64>,
     rows: usize,
@@ -119,7 +123,7 @@ impl Outer<'_, '_> {
                 let number = share.first + chunk * CHUNK + strip;
                 widen(simd, inputs, number, &mut scratch[strip][..rows]);
             }
-            for number in 0..weighted.count() {
+            for number in 0..weighted.panel_count() {
                 let weighted = weighted.panel(number);
                 let first = number * LANES;
                 let count = LANES.min(outputs - first);
@@ -246,7 +250,7 @@ mod tests {
                 let found = |threads| {
                     let mut sum = LayerSum::new(&shape);
                     let mut scratch = scratch();
-                    for mut share in sum.shares(0, threads) {
+                    for mut share in sum.partitions(0, threads) {
                         share.add(&left, &right, rows, &mut scratch);
                         share.add(&left, &right, rows, &mut scratch);
                     }

@@ -163,7 +163,7 @@ impl From<TrainerError> for Refusal {
     fn from(error: TrainerError) -> Self {
         match error {
             TrainerError::NonFinite => Self::NonFinite,
-            TrainerError::PlaceDependent { .. } => Self::PlaceDependent,
+            TrainerError::PositionDependent { .. } => Self::PlaceDependent,
             TrainerError::Backend { message, .. } => Self::Other(message),
             other => Self::Other(other.to_string()),
         }
@@ -174,7 +174,7 @@ impl Refusal {
     pub(super) fn into_error(self, trainer: &'static str) -> TrainerError {
         match self {
             Self::NonFinite => TrainerError::NonFinite,
-            Self::PlaceDependent => TrainerError::PlaceDependent { trainer },
+            Self::PlaceDependent => TrainerError::PositionDependent { trainer },
             Self::Other(message) => TrainerError::Backend { trainer, message },
         }
     }

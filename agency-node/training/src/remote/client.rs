@@ -20,7 +20,7 @@ use crate::trainer::{
 };
 
 use super::call::{Answer, Call, Method, Network, Refusal, Usage};
-use super::descent::Packed;
+use super::descent::PackedBatches;
 use super::program::Process;
 use super::{NAME, frame};
 
@@ -85,17 +85,17 @@ impl RemoteTrainer {
     /// The network cannot be built, or the process fails.
     pub fn open_network(process: Arc<Process>, network: Network) -> Result<Self, TrainerError> {
         let (inputs, outputs) = (network.inputs, network.outputs);
-        let planned = ParameterLayout::of(&network.model, inputs, outputs).total();
+        let planned = ParameterLayout::from_model(&network.model, inputs, outputs).total();
         let mut new =
             Self { process, network, dimension: 0, outputs, window_tokens: 0, writes_cache: true };
         let rows = Rows::new(&[], inputs.max(1))?;
-        match new.ask(Arguments::of(Method::Open, &[], rows))? {
+        match new.call(Arguments::from_rows(Method::Open, &[], rows))? {
             Response::Opened { dimension, outputs: logits, window_tokens }
                 if dimension == planned && logits == outputs =>
             {
                 Ok(Self { dimension, window_tokens, ..new })
             }
-            _ => Err(foreign()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -105,13 +105,13 @@ impl RemoteTrainer {
     /// The program fails, or is the libtorch trainer, which does not report memory use.
     pub fn usage(&mut self) -> Result<Usage, TrainerError> {
         let rows = Rows::new(&[], self.network.inputs.max(1))?;
-        match self.ask(Arguments::of(Method::Usage, &[], rows))? {
+        match self.call(Arguments::from_rows(Method::Usage, &[], rows))? {
             Response::Usage(usage) => Ok(usage),
-            _ => Err(foreign()),
+            _ => Err(unexpected_response()),
         }
     }
 
-    fn ask(&mut self, arguments: Arguments<'_>) -> Result<Response, TrainerError> {
+    fn call(&mut self, arguments: Arguments<'_>) -> Result<Response, TrainerError> {
         let Arguments { method, parameters, rows, labels, units, batched } = arguments;
         let call = |threads: Option<NonZeroUsize>| Call {
             network: self.network.clone(),
@@ -131,17 +131,21 @@ impl RemoteTrainer {
             bytemuck::cast_slice(labels),
             bytemuck::cast_slice(units.unwrap_or_default()),
         ];
-        let given = self.process.ask(|stream, threads| {
+        let response = self.process.call(|stream, threads| {
             frame::write(stream, &call(threads), &numbers)?;
-            self.read(stream, rows.len())
+            self.read_response(stream, rows.len())
         });
         let trainer = self.name();
-        let given = given.map_err(|message| TrainerError::Backend { trainer, message })?;
-        given.map_err(|refusal| refusal.into_error(trainer))
+        let response = response.map_err(|message| TrainerError::Backend { trainer, message })?;
+        response.map_err(|refusal| refusal.into_error(trainer))
     }
 
     /// Reads the response to a call with `rows` rows. Lengths are validated before memory is allocated.
-    fn read(&self, stream: &mut impl Read, rows: usize) -> io::Result<Result<Response, Refusal>> {
+    fn read_response(
+        &self,
+        stream: &mut impl Read,
+        rows: usize,
+    ) -> io::Result<Result<Response, Refusal>> {
         let mut answer = Answer::Progress;
         // One report for each row, and a few for loading the model: a program cannot keep a call alive for ever.
         for _ in 0..rows + MAX_LOADING_REPORTS {
@@ -150,7 +154,7 @@ impl RemoteTrainer {
                 break;
             }
         }
-        let within = |length: usize, most: usize| match length <= most {
+        let check_length = |length: usize, limit: usize| match length <= limit {
             true => Ok(length),
             false => Err(io::Error::new(ErrorKind::InvalidData, "an answer that is too long")),
         };
@@ -164,50 +168,53 @@ impl RemoteTrainer {
             }
             Answer::Usage(usage) => Response::Usage(usage),
             Answer::Cache(status) => Response::Cache(status),
-            Answer::Sum { length, non_finite, within: inside } => {
-                let sum = frame::numbers(stream, within(length, self.dimension)?)?;
-                Response::Sum(ClippedSum { sum, non_finite, within: inside })
+            Answer::Sum { length, non_finite, within: unclipped } => {
+                let sum = frame::read_numbers(stream, check_length(length, self.dimension)?)?;
+                Response::Sum(ClippedSum { sum, non_finite, unclipped: unclipped })
             }
             Answer::Numbers { length } => {
-                let most = rows.saturating_mul(self.outputs).max(self.dimension);
-                Response::Numbers(frame::numbers(stream, within(length, most)?)?)
+                let limit = rows.saturating_mul(self.outputs).max(self.dimension);
+                Response::Numbers(frame::read_numbers(stream, check_length(length, limit)?)?)
             }
             Answer::Losses { length } => {
-                let length = within(length, rows.max(1))?;
-                Response::Losses(frame::numbers(stream, 3 * length)?)
+                let length = check_length(length, rows.max(1))?;
+                Response::Losses(frame::read_numbers(stream, 3 * length)?)
             }
         }))
     }
 
-    fn single(
+    fn request_outputs(
         &mut self,
         method: Method,
         parameters: &[f32],
         rows: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
-        match self.ask(Arguments::of(method, parameters, rows))? {
+        match self.call(Arguments::from_rows(method, parameters, rows))? {
             Response::Numbers(values) if values.len() == rows.len() * self.outputs => Ok(values),
-            _ => Err(foreign()),
+            _ => Err(unexpected_response()),
         }
     }
 
-    fn losses(
+    fn request_losses(
         &mut self,
         parameters: &[f32],
         windows: Rows<'_>,
         batched: bool,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         self.check(parameters, windows)?;
-        match self.ask(Arguments {
+        match self.call(Arguments {
             batched,
-            ..Arguments::of(Method::WindowLosses, parameters, windows)
+            ..Arguments::from_rows(Method::WindowLosses, parameters, windows)
         })? {
             Response::Losses(losses) if losses.len() == 3 * windows.len() => {
-                let of =
-                    |v: &[f64]| TokenLosses { nats: v[0], tokens: v[1] as u64, right: v[2] as u64 };
+                let of = |v: &[f64]| TokenLosses {
+                    nats: v[0],
+                    tokens: v[1] as u64,
+                    correct: v[2] as u64,
+                };
                 Ok(losses.chunks_exact(3).map(of).collect())
             }
-            _ => Err(foreign()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -217,17 +224,17 @@ impl RemoteTrainer {
 }
 
 impl<'a> Arguments<'a> {
-    fn of(method: Method, parameters: &'a [f32], rows: Rows<'a>) -> Self {
+    fn from_rows(method: Method, parameters: &'a [f32], rows: Rows<'a>) -> Self {
         Self { method, parameters, rows, labels: &[], units: None, batched: false }
     }
 
-    fn with(method: Method, parameters: &'a [f32], batch: &Batch<'a>) -> Self {
+    fn from_batch(method: Method, parameters: &'a [f32], batch: &Batch<'a>) -> Self {
         let (rows, labels, units) = (batch.rows(), batch.labels(), batch.units());
         Self { method, parameters, rows, labels, units, batched: false }
     }
 }
 
-fn foreign() -> TrainerError {
+fn unexpected_response() -> TrainerError {
     let message = "the trainer program sent a response of the wrong type or length".to_owned();
     TrainerError::Backend { trainer: NAME, message }
 }
@@ -247,9 +254,9 @@ impl Trainer for RemoteTrainer {
 
     fn cache_status(&mut self) -> Result<Option<CacheStatus>, TrainerError> {
         let rows = Rows::new(&[], self.network.inputs.max(1))?;
-        match self.ask(Arguments::of(Method::CacheStatus, &[], rows))? {
+        match self.call(Arguments::from_rows(Method::CacheStatus, &[], rows))? {
             Response::Cache(status) => Ok(status),
-            _ => Err(foreign()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -266,19 +273,21 @@ impl Trainer for RemoteTrainer {
         ClipNorm::new(clip_norm)?;
         self.check(parameters, batch.rows())?;
         let method = Method::Clipped { clip_norm };
-        let Response::Sum(sum) = self.ask(Arguments::with(method, parameters, batch))? else {
-            return Err(foreign());
+        let Response::Sum(sum) = self.call(Arguments::from_batch(method, parameters, batch))?
+        else {
+            return Err(unexpected_response());
         };
         let units = batch.units().map_or(batch.len(), <[u32]>::len);
-        let most = units as f64 * clip_norm * (1.0 + SLACK);
+        let limit = units as f64 * clip_norm * (1.0 + SLACK);
         let norm = sum.sum.iter().map(|v| v * v).sum::<f64>().sqrt();
         // The comparison below also rejects a NaN norm.
-        let counted = sum.within.saturating_add(sum.non_finite) <= units;
-        if counted && sum.sum.len() == self.dimension && norm <= most {
+        let counts_are_valid = sum.unclipped.saturating_add(sum.non_finite) <= units;
+        if counts_are_valid && sum.sum.len() == self.dimension && norm <= limit {
             return Ok(sum);
         }
         let message =
-            "the trainer program returned a sum that is impossible for units within the clip norm".into();
+            "the trainer program returned a sum that is impossible for units within the clip norm"
+                .into();
         Err(TrainerError::Backend { trainer: NAME, message })
     }
 
@@ -288,9 +297,9 @@ impl Trainer for RemoteTrainer {
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
         self.check(parameters, batch.rows())?;
-        match self.ask(Arguments::with(Method::Sum, parameters, batch))? {
+        match self.call(Arguments::from_batch(Method::Sum, parameters, batch))? {
             Response::Sum(sum) if sum.sum.len() == self.dimension => Ok(sum.sum),
-            _ => Err(foreign()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -305,22 +314,22 @@ impl Trainer for RemoteTrainer {
             return Ok(false);
         }
         loop {
-            let Packed { values, labels, lengths, is_cut } =
-                Packed::next(batches, self.network.inputs)?;
+            let PackedBatches { values, labels, lengths, may_have_more } =
+                PackedBatches::pack_next(batches, self.network.inputs)?;
             if !lengths.is_empty() {
                 let rows = Rows::new(&values, self.network.inputs)?;
                 let method = Method::Descend { learning_rate };
                 let (labels, units) = (&labels[..], Some(&lengths[..]));
                 let arguments =
                     Arguments { method, parameters, rows, labels, units, batched: false };
-                match self.ask(arguments)? {
-                    Response::Numbers(moved) if moved.len() == parameters.len() => {
-                        parameters.copy_from_slice(&moved);
+                match self.call(arguments)? {
+                    Response::Numbers(updated) if updated.len() == parameters.len() => {
+                        parameters.copy_from_slice(&updated);
                     }
-                    _ => return Err(foreign()),
+                    _ => return Err(unexpected_response()),
                 }
             }
-            if !is_cut {
+            if !may_have_more {
                 return Ok(true);
             }
         }
@@ -332,7 +341,7 @@ impl Trainer for RemoteTrainer {
         features: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         self.check(parameters, features)?;
-        self.single(Method::Predict, parameters, features)
+        self.request_outputs(Method::Predict, parameters, features)
     }
 
     fn next_logits(
@@ -341,7 +350,7 @@ impl Trainer for RemoteTrainer {
         texts: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         check_parameters(self.dimension, parameters)?;
-        self.single(Method::NextLogits, parameters, texts)
+        self.request_outputs(Method::NextLogits, parameters, texts)
     }
 
     fn window_losses(
@@ -349,7 +358,7 @@ impl Trainer for RemoteTrainer {
         parameters: &[f32],
         windows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        self.losses(parameters, windows, false)
+        self.request_losses(parameters, windows, false)
     }
 
     fn batched_window_losses(
@@ -357,7 +366,7 @@ impl Trainer for RemoteTrainer {
         parameters: &[f32],
         windows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        self.losses(parameters, windows, true)
+        self.request_losses(parameters, windows, true)
     }
 
     fn window_tokens(&self) -> usize {
@@ -370,13 +379,13 @@ impl Trainer for RemoteTrainer {
         batch: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
         self.check(parameters, batch.rows())?;
-        match self.ask(Arguments::with(Method::EventLosses, parameters, batch))? {
+        match self.call(Arguments::from_batch(Method::EventLosses, parameters, batch))? {
             Response::Losses(losses) if losses.len() == 3 => Ok(EventLosses {
                 nats: losses[0],
                 known: losses[1] as u64,
-                right: losses[2] as u64,
+                correct: losses[2] as u64,
             }),
-            _ => Err(foreign()),
+            _ => Err(unexpected_response()),
         }
     }
 }

@@ -36,12 +36,12 @@ pub(super) struct Libtorch {
 /// Returns the configured path of the trainer program, or else the one next to the current executable.
 pub(super) fn program(named: Option<&Path>) -> Result<PathBuf, String> {
     if let Some(path) = named {
-        let there = path.is_file();
+        let exists = path.is_file();
         let missing = || format!("there is no trainer program {}", path.display());
-        return if there { Ok(path.to_owned()) } else { Err(missing()) };
+        return if exists { Ok(path.to_owned()) } else { Err(missing()) };
     }
-    let own = own_path()?;
-    beside(&own, PROGRAM).ok_or_else(|| {
+    let own = current_executable()?;
+    find_sibling(&own, PROGRAM).ok_or_else(|| {
         format!(
             "this model needs {PROGRAM}, which is not beside {}. In a clone, `cargo xtask setup --libtorch-only` \
              downloads libtorch, and then `pip install .` or `cargo build --release -p tributary-torch` builds the \
@@ -61,8 +61,8 @@ pub fn transformers_program(named: Option<&Path>) -> Result<PathBuf, String> {
     if let Some(path) = named.or(variable.as_deref().map(Path::new)) {
         return program(Some(path));
     }
-    let own = own_path()?;
-    beside(&own, TRANSFORMERS_PROGRAM).ok_or_else(|| {
+    let own = current_executable()?;
+    find_sibling(&own, TRANSFORMERS_PROGRAM).ok_or_else(|| {
         format!(
             "this model needs {TRANSFORMERS_PROGRAM}, which is not beside {}. Install it with `pip install \
              \"tributary-federated[transformers]\"`, and set {TRANSFORMERS_VARIABLE} to its path if that is another \
@@ -72,26 +72,26 @@ pub fn transformers_program(named: Option<&Path>) -> Result<PathBuf, String> {
     })
 }
 
-fn own_path() -> Result<PathBuf, String> {
+fn current_executable() -> Result<PathBuf, String> {
     std::env::current_exe().map_err(|e| format!("cannot determine this program's path: {e}"))
 }
 
 /// The program of this name in the folder of `own`.
-fn beside(own: &Path, name: &str) -> Option<PathBuf> {
+fn find_sibling(own: &Path, name: &str) -> Option<PathBuf> {
     // Cargo puts tests and examples one folder below the programs.
     let below = |folder: &Path| folder.ends_with("deps") || folder.ends_with("examples");
-    let most = if own.parent().is_some_and(below) { 2 } else { 1 };
-    own.ancestors().skip(1).take(most).map(|folder| folder.join(name)).find(|path| path.is_file())
+    let levels = if own.parent().is_some_and(below) { 2 } else { 1 };
+    own.ancestors().skip(1).take(levels).map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 
 impl Libtorch {
     /// Searches `LIBTORCH`, `../lib/tributary` relative to the program, and the program's Python environment, in that
     /// order. `None` leaves the search to the dynamic linker.
-    pub(super) fn of(program: &Path) -> Option<Self> {
-        Self::among(std::env::var_os("LIBTORCH"), program, Path::new(NVIDIA).exists())
+    pub(super) fn locate(program: &Path) -> Option<Self> {
+        Self::search(std::env::var_os("LIBTORCH"), program, Path::new(NVIDIA).exists())
     }
 
-    fn among(variable: Option<OsString>, program: &Path, device: bool) -> Option<Self> {
+    fn search(variable: Option<OsString>, program: &Path, device: bool) -> Option<Self> {
         let named = variable.filter(|v| !v.is_empty()).map(PathBuf::from);
         let named = named.into_iter().flat_map(|folder| [folder.join("lib"), folder]);
         let lib = program.parent().and_then(Path::parent).map(|above| above.join("lib"));
@@ -111,7 +111,7 @@ impl Libtorch {
 }
 
 /// Returns the error message for a missing or incomplete libtorch.
-pub(super) fn missing(libtorch: Option<&Libtorch>) -> String {
+pub(super) fn missing_libtorch_message(libtorch: Option<&Libtorch>) -> String {
     match libtorch {
         None => format!("this model needs libtorch, which was not found: {ADVICE}"),
         Some(found) => {
@@ -136,7 +136,7 @@ mod tests {
         };
         let program = dir.path().join("venv/bin").join(PROGRAM);
         let found = |variable: Option<&Path>, device| {
-            Libtorch::among(variable.map(|path| path.as_os_str().to_owned()), &program, device)
+            Libtorch::search(variable.map(|path| path.as_os_str().to_owned()), &program, device)
         };
         assert_eq!(found(None, true), None);
         let python = place("venv/lib/python3.11/site-packages/torch/lib", &[LIBRARY, CUDA]);
@@ -156,9 +156,9 @@ mod tests {
     fn what_is_missing_is_named_with_what_to_do() {
         let wrong = program(Some(Path::new("/no/such/program"))).unwrap_err();
         assert!(wrong.contains("/no/such/program"), "{wrong}");
-        assert!(missing(None).contains("pip install"));
+        assert!(missing_libtorch_message(None).contains("pip install"));
         let folder = PathBuf::from("/x/lib");
-        let broken = missing(Some(&Libtorch { folder, cuda: None }));
+        let broken = missing_libtorch_message(Some(&Libtorch { folder, cuda: None }));
         assert!(broken.contains("/x/lib") && broken.contains("2.13"), "{broken}");
     }
 }

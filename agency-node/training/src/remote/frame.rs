@@ -59,7 +59,7 @@ pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Op
 ///
 /// # Errors
 /// From the stream.
-pub(super) fn numbers<T: bytemuck::Pod>(
+pub(super) fn read_numbers<T: bytemuck::Pod>(
     stream: &mut impl Read,
     count: usize,
 ) -> io::Result<Vec<T>> {
@@ -85,9 +85,9 @@ mod tests {
         let mut rest = stream.as_slice();
         assert_eq!(read(&mut rest).unwrap(), Some(("sum".to_owned(), 3)));
         let bits = |v: &f32| v.to_bits();
-        let found: Vec<f32> = numbers(&mut rest, 3).unwrap();
+        let found: Vec<f32> = read_numbers(&mut rest, 3).unwrap();
         assert!(found.iter().map(bits).eq(values.iter().map(bits)));
-        assert_eq!(numbers::<f64>(&mut rest, 2).unwrap(), sums);
+        assert_eq!(read_numbers::<f64>(&mut rest, 2).unwrap(), sums);
         assert_eq!(read::<(String, u32)>(&mut rest).unwrap(), None);
     }
 
@@ -100,7 +100,7 @@ mod tests {
         }
         assert!(read::<u32>(&mut stream.as_slice()).is_err(), "another type");
         assert!(read::<String>(&mut &b"GET / HTTP/1.1\r\n"[..]).is_err());
-        assert!(numbers::<f64>(&mut &[0u8; 64][..], 9).is_err());
+        assert!(read_numbers::<f64>(&mut &[0u8; 64][..], 9).is_err());
         assert!(write(&mut stream, &"x".repeat(MAX_HEADER), &[]).is_err());
     }
 }

@@ -29,7 +29,7 @@ pub use call::{Network, Usage};
 pub use client::RemoteTrainer;
 pub use confinement::Confinement;
 pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, transformers_program};
-pub use program::{Library, Process, Program, Running, replace_this};
+pub use program::{Library, Process, Program, TrainerStatus, exec_trainer};
 pub use server::{Backend, serve};
 pub use split::SplitTrainer;
 
@@ -37,20 +37,23 @@ pub use split::SplitTrainer;
 const NAME: &str = "torch";
 
 /// Overrides, for every call, the thread count with which the programs were started.
-static THREADS: Mutex<Option<NonZeroUsize>> = Mutex::new(None);
+static THREAD_OVERRIDE: Mutex<Option<NonZeroUsize>> = Mutex::new(None);
 
 /// Returns the path of the libtorch trainer next to the current executable.
 ///
 /// # Errors
 /// The program is missing. The message gives the searched location and how to install it.
-pub fn installed() -> Result<PathBuf, String> {
+pub fn installed_program() -> Result<PathBuf, String> {
     find::program(None)
 }
 
 /// Runs `work` with every remote trainer using `threads` threads. Use it when `work` has the machine to itself.
 pub fn with_threads<T>(threads: NonZeroUsize, work: impl FnOnce() -> T) -> T {
     let set = |threads| {
-        std::mem::replace(&mut *THREADS.lock().unwrap_or_else(PoisonError::into_inner), threads)
+        std::mem::replace(
+            &mut *THREAD_OVERRIDE.lock().unwrap_or_else(PoisonError::into_inner),
+            threads,
+        )
     };
     let before = set(Some(threads));
     let result = work();
@@ -58,6 +61,6 @@ pub fn with_threads<T>(threads: NonZeroUsize, work: impl FnOnce() -> T) -> T {
     result
 }
 
-fn threads() -> Option<NonZeroUsize> {
-    *THREADS.lock().unwrap_or_else(PoisonError::into_inner)
+fn thread_override() -> Option<NonZeroUsize> {
+    *THREAD_OVERRIDE.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -22,24 +22,24 @@ use super::frame;
 use super::queue::Queue;
 
 /// Variables that the program gets from this process, if they are set.
-const PASSED: [&str; 6] =
+const INHERITED_VARIABLES: [&str; 6] =
     ["CUDA_VISIBLE_DEVICES", "HOME", "LANG", "NVIDIA_VISIBLE_DEVICES", "TMPDIR", "TZ"];
 
 /// Number of failed calls after which all further calls are refused.
-const LOST: u32 = 2;
+const MAX_FAILED_CALLS: u32 = 2;
 
 /// Number of successful calls that resets the failure count. It exceeds the calls of one attempt.
-const FORGOTTEN: u32 = 1000;
+const FAILURE_RESET_CALLS: u32 = 1000;
 
 /// Time limit for the program to load libtorch and probe this machine.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Startup time limit for the transformers trainer, which imports thousands of Python files, often from a network file
 /// system.
-const PYTHON_START: Duration = Duration::from_secs(600);
+const PYTHON_START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Time limit for a killed program to exit.
-const END: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Selects one of the two trainer programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct Program {
     /// The folder of base models.
     pub assets: Option<PathBuf>,
     /// Maximum wait for a response or a progress report.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 impl Program {
@@ -84,7 +84,7 @@ impl Program {
 
 /// The status that a trainer program reports at startup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Running {
+pub struct TrainerStatus {
     /// A description of the compute device.
     pub device: String,
     /// A description of the sandbox restrictions in effect.
@@ -99,40 +99,40 @@ pub struct Process {
     program: Program,
     first: Mutex<State>,
     /// The processes other than `first`.
-    further: Vec<Mutex<State>>,
+    others: Vec<Mutex<State>>,
     /// Calls that wait for an idle process.
     queue: Queue,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    alive: Option<Alive>,
+    connection: Option<Connection>,
     /// The number of failed calls, and the reason for the last failure.
-    lost: (u32, String),
+    failures: (u32, String),
     /// Number of successful calls since the last failure.
-    answers: u32,
+    successes: u32,
 }
 
 #[derive(Debug)]
-struct Alive {
+struct Connection {
     /// Absent in tests, whose other end is a thread.
     child: Option<Child>,
     stream: UnixStream,
     /// The program exits when this socket closes, so it never outlives this process.
-    _life: Option<UnixStream>,
-    says: Running,
+    _liveness: Option<UnixStream>,
+    info: TrainerStatus,
 }
 
 impl Process {
     /// Creates a pool of one process, which starts with the first call.
     pub fn new(program: Program) -> Self {
-        Self { program, first: Mutex::default(), further: Vec::new(), queue: Queue::default() }
+        Self { program, first: Mutex::default(), others: Vec::new(), queue: Queue::default() }
     }
 
     /// Allows up to `count` processes, to serve that many threads concurrently.
     #[must_use]
-    pub fn side_by_side(self, count: NonZeroUsize) -> Self {
-        Self { further: (1..count.get()).map(|_| Mutex::default()).collect(), ..self }
+    pub fn with_max_processes(self, count: NonZeroUsize) -> Self {
+        Self { others: (1..count.get()).map(|_| Mutex::default()).collect(), ..self }
     }
 
     /// Uses a connected socket instead of starting a process.
@@ -143,11 +143,11 @@ impl Process {
             path: Some("/no/such/program".into()),
             compute: Compute::default(),
             assets: None,
-            patience: Duration::from_secs(60),
+            timeout: Duration::from_secs(60),
         };
-        let says = Running::default();
-        let alive = Some(Alive { child: None, stream, _life: None, says });
-        let first = Mutex::new(State { alive, lost: Default::default(), answers: 0 });
+        let info = TrainerStatus::default();
+        let connection = Some(Connection { child: None, stream, _liveness: None, info });
+        let first = Mutex::new(State { connection, failures: Default::default(), successes: 0 });
         Self { first, ..Self::new(program) }
     }
 
@@ -155,62 +155,62 @@ impl Process {
     ///
     /// # Errors
     /// The program cannot start. The message gives the remedy.
-    pub fn running(&self) -> Result<Running, String> {
-        Ok(self.free().alive(&self.program)?.says.clone())
+    pub fn ensure_running(&self) -> Result<TrainerStatus, String> {
+        Ok(self.lock_idle().connect(&self.program)?.info.clone())
     }
 
     /// Performs a call, and retries once if the process dies. Calls are self-contained, so a retry is safe.
-    pub(super) fn ask<T>(
+    pub(super) fn call<T>(
         &self,
         exchange: impl Fn(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,
     ) -> Result<T, String> {
-        let _turn = self.queue.enter(1 + self.further.len());
-        let mut state = self.free();
-        if state.lost.0 >= LOST {
-            let why = &state.lost.1;
+        let _turn = self.queue.enter(1 + self.others.len());
+        let mut state = self.lock_idle();
+        if state.failures.0 >= MAX_FAILED_CALLS {
+            let reason = &state.failures.1;
             return Err(format!(
-                "{why}. This happened {LOST} times: this node has stopped training the job"
+                "{reason}. This happened {MAX_FAILED_CALLS} times: this node has stopped training the job"
             ));
         }
-        let threads = super::threads();
-        let mut again = true;
+        let threads = super::thread_override();
+        let mut may_retry = true;
         loop {
-            let alive = state.alive(&self.program)?;
-            let error = match exchange(&mut alive.stream, threads) {
+            let connection = state.connect(&self.program)?;
+            let error = match exchange(&mut connection.stream, threads) {
                 Ok(answer) => {
-                    state.answers = state.answers.saturating_add(1);
-                    if state.answers > FORGOTTEN {
-                        state.lost.0 = 0;
+                    state.successes = state.successes.saturating_add(1);
+                    if state.successes > FAILURE_RESET_CALLS {
+                        state.failures.0 = 0;
                     }
                     return Ok(answer);
                 }
                 Err(error) => error,
             };
             let hung = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
-            let status = state.alive.take().and_then(Alive::end);
-            let why = match hung {
-                true => format!("gave no answer within {} s", self.program.patience.as_secs()),
-                false => ended(status, &error),
+            let status = state.connection.take().and_then(Connection::terminate);
+            let reason = match hung {
+                true => format!("gave no answer within {} s", self.program.timeout.as_secs()),
+                false => describe_failure(status, &error),
             };
-            if again && !hung {
-                again = false;
+            if may_retry && !hung {
+                may_retry = false;
                 continue;
             }
-            let why = format!("the trainer program {why}");
-            (state.lost, state.answers) = ((state.lost.0 + 1, why.clone()), 0);
-            return Err(why);
+            let reason = format!("the trainer program {reason}");
+            (state.failures, state.successes) = ((state.failures.0 + 1, reason.clone()), 0);
+            return Err(reason);
         }
     }
 
     /// Returns the first process's ID, if it is running.
     pub fn id(&self) -> Option<u32> {
         let state = self.first.lock().unwrap_or_else(PoisonError::into_inner);
-        state.alive.as_ref().and_then(|alive| alive.child.as_ref()).map(Child::id)
+        state.connection.as_ref().and_then(|connection| connection.child.as_ref()).map(Child::id)
     }
 
     /// Locks an idle process, or waits for the first one if all are busy.
-    fn free(&self) -> MutexGuard<'_, State> {
-        let all = std::iter::once(&self.first).chain(&self.further);
+    fn lock_idle(&self) -> MutexGuard<'_, State> {
+        let all = std::iter::once(&self.first).chain(&self.others);
         let free = all.filter_map(|state| match state.try_lock() {
             Ok(state) => Some(state),
             Err(TryLockError::Poisoned(state)) => Some(state.into_inner()),
@@ -221,32 +221,35 @@ impl Process {
 }
 
 impl State {
-    fn alive(&mut self, program: &Program) -> Result<&mut Alive, String> {
-        let alive = match self.alive.take() {
-            Some(alive) => alive,
-            None => Alive::start(program)?,
+    fn connect(&mut self, program: &Program) -> Result<&mut Connection, String> {
+        let connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => Connection::start(program)?,
         };
-        Ok(self.alive.insert(alive))
+        Ok(self.connection.insert(connection))
     }
 }
 
-impl Alive {
+impl Connection {
     fn start(program: &Program) -> Result<Self, String> {
         let path = program.find()?;
         let (libtorch, gpu, limit) = match program.library {
-            Library::Libtorch => (Libtorch::of(&path), 0, START.min(program.patience)),
+            Library::Libtorch => (Libtorch::locate(&path), 0, START_TIMEOUT.min(program.timeout)),
             // PyTorch finds its own libraries.
-            Library::Transformers { gpu } => (None, gpu, PYTHON_START),
+            Library::Transformers { gpu } => (None, gpu, PYTHON_START_TIMEOUT),
         };
         let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
-        let (mut stream, theirs) = UnixStream::pair().map_err(failed)?;
+        let (mut stream, child_stream) = UnixStream::pair().map_err(failed)?;
         let (life, end) = UnixStream::pair().map_err(failed)?;
         let mut command = command(&path, &program.compute, libtorch.as_ref());
         if program.library != Library::Libtorch {
             // Kubernetes' device plugins name the folder of the GPU's driver there.
             command.envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
         }
-        command.stdin(OwnedFd::from(theirs)).stdout(OwnedFd::from(end)).stderr(Stdio::inherit());
+        command
+            .stdin(OwnedFd::from(child_stream))
+            .stdout(OwnedFd::from(end))
+            .stderr(Stdio::inherit());
         let child = command.spawn().map_err(failed)?;
         // `command` still holds the child's socket ends. While they are open, the child's exit cannot be detected.
         drop(command);
@@ -260,25 +263,25 @@ impl Alive {
             .and_then(|()| frame::write(&mut stream, &start, &[]))
             .and_then(|()| frame::read::<Started>(&mut stream))
             .and_then(|answer| answer.ok_or_else(|| ErrorKind::UnexpectedEof.into()))
-            .and_then(|answer| wait(&stream, program.patience).map(|()| answer));
-        let says = Running::default();
-        let alive = Self { child: Some(child), stream, _life: Some(life), says };
+            .and_then(|answer| wait(&stream, program.timeout).map(|()| answer));
+        let info = TrainerStatus::default();
+        let connection = Self { child: Some(child), stream, _liveness: Some(life), info };
         match answer {
             Ok(Started::Ready { device, sandbox, gpus }) => {
-                Ok(Self { says: Running { device, sandbox, gpus }, ..alive })
+                Ok(Self { info: TrainerStatus { device, sandbox, gpus }, ..connection })
             }
             Ok(Started::Failed(problem)) => {
-                alive.end();
+                connection.terminate();
                 Err(format!("{}: {problem}", path.display()))
             }
             Err(error) => {
-                let status = alive.end();
+                let status = connection.terminate();
                 // The dynamic linker exits with 127 when a library is missing.
                 Err(match status.and_then(|status| status.code()) {
                     Some(127) if program.library == Library::Libtorch => {
-                        find::missing(libtorch.as_ref())
+                        find::missing_libtorch_message(libtorch.as_ref())
                     }
-                    _ => format!("{} {}", path.display(), ended(status, &error)),
+                    _ => format!("{} {}", path.display(), describe_failure(status, &error)),
                 })
             }
         }
@@ -286,11 +289,11 @@ impl Alive {
 
     /// Kills the process and returns its exit status, which is the original one if it was already exiting. A background
     /// thread reaps a process that hangs in the kernel.
-    fn end(mut self) -> Option<ExitStatus> {
+    fn terminate(mut self) -> Option<ExitStatus> {
         let mut child = self.child.take()?;
         let _ = child.kill();
         let killed = Instant::now();
-        while killed.elapsed() < END {
+        while killed.elapsed() < EXIT_TIMEOUT {
             match child.try_wait() {
                 Ok(None) => std::thread::sleep(Duration::from_millis(2)),
                 ended => return ended.ok().flatten(),
@@ -303,19 +306,19 @@ impl Alive {
 
 impl Drop for State {
     fn drop(&mut self) {
-        self.alive.take().map(Alive::end);
+        self.connection.take().map(Connection::terminate);
     }
 }
 
 /// Replaces this process with the trainer program, in the environment that [`Process`] would give it. This serves
 /// callers on other machines. Standard input and output must be the program's sockets. Returns only on failure, with
 /// the error message.
-pub fn replace_this(compute: &Compute) -> String {
+pub fn exec_trainer(compute: &Compute) -> String {
     let path = match find::program(None) {
         Ok(path) => path,
         Err(problem) => return problem,
     };
-    let error = command(&path, compute, Libtorch::of(&path).as_ref()).exec();
+    let error = command(&path, compute, Libtorch::locate(&path).as_ref()).exec();
     format!("cannot start {}: {error}", path.display())
 }
 
@@ -323,7 +326,7 @@ pub fn replace_this(compute: &Compute) -> String {
 fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Command {
     let mut command = Command::new(path);
     command.env_clear().env("OMP_NUM_THREADS", "1");
-    for name in PASSED {
+    for name in INHERITED_VARIABLES {
         if let Some(value) = std::env::var_os(name) {
             command.env(name, value);
         }
@@ -344,7 +347,7 @@ fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Comma
 
 /// Describes a process failure as a phrase that follows the program's name. The exit status is used only if the process
 /// closed the socket, because otherwise it was killed here.
-fn ended(status: Option<ExitStatus>, error: &io::Error) -> String {
+fn describe_failure(status: Option<ExitStatus>, error: &io::Error) -> String {
     use ErrorKind::{BrokenPipe, ConnectionReset, TimedOut, UnexpectedEof, WouldBlock};
     match error.kind() {
         BrokenPipe | ConnectionReset | UnexpectedEof => {}

@@ -84,9 +84,9 @@ fn missing_python_packages_are_named_with_the_command_that_installs_them() {
         path: Some(path),
         compute,
         assets: None,
-        patience: Duration::from_secs(60),
+        timeout: Duration::from_secs(60),
     };
-    let problem = Process::new(program).running().unwrap_err();
+    let problem = Process::new(program).ensure_running().unwrap_err();
     assert!(problem.contains("torch, transformers, peft"), "{problem}");
     assert!(problem.contains("pip install \"tributary-federated[transformers]\""), "{problem}");
 }

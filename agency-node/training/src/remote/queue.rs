@@ -9,27 +9,27 @@ use std::sync::{Condvar, Mutex, PoisonError};
 pub(super) struct Queue {
     /// The numbers of arrivals and departures.
     counts: Mutex<(u64, u64)>,
-    left: Condvar,
+    released: Condvar,
 }
 
 /// A permit, which is released on drop.
-pub(super) struct Turn<'a>(&'a Queue);
+pub(super) struct Permit<'a>(&'a Queue);
 
 impl Queue {
-    /// Waits until fewer than `places` earlier arrivals remain.
-    pub(super) fn enter(&self, places: usize) -> Turn<'_> {
+    /// Waits until fewer than `capacity` earlier arrivals remain.
+    pub(super) fn enter(&self, capacity: usize) -> Permit<'_> {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = counts.0;
+        let ticket = counts.0;
         counts.0 += 1;
-        drop(self.left.wait_while(counts, |(_, left)| own >= *left + places as u64));
-        Turn(self)
+        drop(self.released.wait_while(counts, |(_, left)| ticket >= *left + capacity as u64));
+        Permit(self)
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.0.counts.lock().unwrap_or_else(PoisonError::into_inner).1 += 1;
-        self.0.left.notify_all();
+        self.0.released.notify_all();
     }
 }
 

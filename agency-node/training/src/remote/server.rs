@@ -13,11 +13,11 @@ use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError};
 use tributary_data::Assets;
 
 use super::call::{Answer, Call, Method, Network, Refusal, Start, Started, VERSION};
-use super::descent::Unpacked;
+use super::descent::ReceivedBatches;
 use super::frame;
 
 /// Maximum number of cached networks. A simulation uses one for all agencies.
-const KEPT: usize = 4;
+const MAX_CACHED_NETWORKS: usize = 4;
 
 /// The tensor library behind the serving loop.
 pub trait Backend {
@@ -31,7 +31,7 @@ pub trait Backend {
     ///
     /// # Errors
     /// The network is unsupported or cannot be loaded.
-    fn make(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError>;
+    fn make_trainer(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError>;
 
     /// Runs `work` with the given number of threads.
     fn with_threads(&self, threads: NonZeroUsize, work: &mut dyn FnMut());
@@ -50,14 +50,16 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
             Err(problem) => Started::Failed(problem),
         }
     } else {
-        let theirs = start.version;
-        Started::Failed(format!("it speaks version {VERSION}, and version {theirs} was asked for"))
+        let requested = start.version;
+        Started::Failed(format!(
+            "it speaks version {VERSION}, and version {requested} was asked for"
+        ))
     };
     frame::write(&mut stream, &started, &[])?;
-    let mut kept: Vec<(Network, Box<dyn Trainer>)> = Vec::new();
+    let mut cache: Vec<(Network, Box<dyn Trainer>)> = Vec::new();
     while let Some(call) = frame::read::<Call>(&mut stream)? {
         let arguments = Arguments::read(&mut stream, &call)?;
-        let trainer = match find(&mut kept, backend, &call.network) {
+        let trainer = match cached_trainer(&mut cache, backend, &call.network) {
             Ok(trainer) => trainer,
             Err(error) => {
                 frame::write(&mut stream, &Answer::Refused(error.into()), &[])?;
@@ -78,20 +80,20 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
 }
 
 /// Returns a network's trainer from the least-recently-used cache, and builds it on a miss.
-fn find<'a>(
-    kept: &'a mut Vec<(Network, Box<dyn Trainer>)>,
+fn cached_trainer<'a>(
+    cache: &'a mut Vec<(Network, Box<dyn Trainer>)>,
     backend: &mut dyn Backend,
     network: &Network,
 ) -> Result<&'a mut (dyn Trainer + 'static), TrainerError> {
-    match kept.iter().position(|(known, _)| known == network) {
-        Some(place) => kept[..=place].rotate_right(1),
+    match cache.iter().position(|(known, _)| known == network) {
+        Some(place) => cache[..=place].rotate_right(1),
         None => {
             // Evict first, to free memory for the new network.
-            kept.truncate(KEPT - 1);
-            kept.insert(0, (network.clone(), backend.make(network)?));
+            cache.truncate(MAX_CACHED_NETWORKS - 1);
+            cache.insert(0, (network.clone(), backend.make_trainer(network)?));
         }
     }
-    kept.first_mut().map(|(_, trainer)| trainer.as_mut()).ok_or(TrainerError::NonFinite)
+    cache.first_mut().map(|(_, trainer)| trainer.as_mut()).ok_or(TrainerError::NonFinite)
 }
 
 /// The numbers of a call.
@@ -122,10 +124,10 @@ impl Numbers {
 impl Arguments {
     fn read(stream: &mut UnixStream, call: &Call) -> io::Result<Self> {
         Ok(Self {
-            parameters: frame::numbers(stream, call.parameters)?,
-            values: frame::numbers(stream, call.values)?,
-            labels: frame::numbers(stream, call.labels)?,
-            units: call.units.map(|count| frame::numbers(stream, count)).transpose()?,
+            parameters: frame::read_numbers(stream, call.parameters)?,
+            values: frame::read_numbers(stream, call.values)?,
+            labels: frame::read_numbers(stream, call.labels)?,
+            units: call.units.map(|count| frame::read_numbers(stream, count)).transpose()?,
         })
     }
 
@@ -153,21 +155,21 @@ impl Arguments {
                 (Answer::Opened { dimension, outputs, window_tokens }, Numbers::None)
             }
             Method::Clipped { clip_norm } => {
-                summed(trainer.clipped_gradient_sum(parameters, &batch()?, clip_norm)?)
+                sum_response(trainer.clipped_gradient_sum(parameters, &batch()?, clip_norm)?)
             }
             Method::Sum => {
                 let sum = trainer.gradient_sum(parameters, &batch()?)?;
-                summed(ClippedSum { sum, non_finite: 0, within: 0 })
+                sum_response(ClippedSum { sum, non_finite: 0, unclipped: 0 })
             }
             Method::Descend { learning_rate } => {
                 let lengths = self.units.as_deref().unwrap_or_default();
-                let mut moved = parameters.clone();
-                let mut batches = Unpacked::new(rows, &self.labels, lengths);
-                if !trainer.descend(&mut moved, learning_rate, &mut batches)? {
-                    let mut batches = Unpacked::new(rows, &self.labels, lengths);
-                    by_sums(trainer, &mut moved, learning_rate, &mut batches)?;
+                let mut updated = parameters.clone();
+                let mut batches = ReceivedBatches::new(rows, &self.labels, lengths);
+                if !trainer.descend(&mut updated, learning_rate, &mut batches)? {
+                    let mut batches = ReceivedBatches::new(rows, &self.labels, lengths);
+                    descend_by_gradient_sums(trainer, &mut updated, learning_rate, &mut batches)?;
                 }
-                single(moved)
+                single(updated)
             }
             Method::CacheStatus => (Answer::Cache(trainer.cache_status()?), Numbers::None),
             Method::Usage => {
@@ -183,20 +185,21 @@ impl Arguments {
                     true => trainer.batched_window_losses(parameters, rows)?,
                     false => trainer.window_losses(parameters, rows)?,
                 };
-                let numbers =
-                    |loss: &crate::TokenLosses| [loss.nats, loss.tokens as f64, loss.right as f64];
+                let numbers = |loss: &crate::TokenLosses| {
+                    [loss.nats, loss.tokens as f64, loss.correct as f64]
+                };
                 losses(all.iter().flat_map(numbers).collect())
             }
             Method::EventLosses => {
                 let loss = trainer.event_losses(parameters, &batch()?)?;
-                losses(vec![loss.nats, loss.known as f64, loss.right as f64])
+                losses(vec![loss.nats, loss.known as f64, loss.correct as f64])
             }
         })
     }
 }
 
 /// Runs gradient descent from gradient sums, for a trainer without built-in descent.
-fn by_sums(
+fn descend_by_gradient_sums(
     trainer: &mut dyn Trainer,
     parameters: &mut [f32],
     learning_rate: f32,
@@ -212,6 +215,8 @@ fn by_sums(
     Ok(())
 }
 
-fn summed(ClippedSum { sum, non_finite, within }: ClippedSum) -> (Answer, Numbers) {
+fn sum_response(
+    ClippedSum { sum, non_finite, unclipped: within }: ClippedSum,
+) -> (Answer, Numbers) {
     (Answer::Sum { length: sum.len(), non_finite, within }, Numbers::Double(sum))
 }

@@ -61,7 +61,7 @@ impl<T: Trainer> SplitTrainer<T> {
             let part = result.map_err(failed)??;
             total.sum.iter_mut().zip(&part.sum).for_each(|(sum, value)| *sum += value);
             total.non_finite += part.non_finite;
-            total.within += part.within;
+            total.unclipped += part.unclipped;
         }
         Ok(total)
     }
@@ -133,7 +133,11 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
         let plain = |trainer: &mut T, own: &Batch<'_>| {
-            Ok(ClippedSum { sum: trainer.gradient_sum(parameters, own)?, non_finite: 0, within: 0 })
+            Ok(ClippedSum {
+                sum: trainer.gradient_sum(parameters, own)?,
+                non_finite: 0,
+                unclipped: 0,
+            })
         };
         Ok(self.add_shares(batch, plain)?.sum)
     }
@@ -193,7 +197,7 @@ mod tests {
             let batch = batch.unwrap();
             let expected = one.clipped_gradient_sum(&parameters, &batch, 0.7).unwrap();
             let found = three.clipped_gradient_sum(&parameters, &batch, 0.7).unwrap();
-            assert_eq!(found.within, expected.within);
+            assert_eq!(found.unclipped, expected.unclipped);
             assert!(found.sum.iter().zip(&expected.sum).all(|(a, b)| (a - b).abs() < 1e-9));
         }
     }

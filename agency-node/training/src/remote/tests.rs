@@ -14,14 +14,14 @@ use tributary_job::family;
 use tributary_job::spec::ModelSpec;
 
 /// Answers with the reference trainer.
-struct Plain(Assets);
+struct ReferenceBackend(Assets);
 
-impl Backend for Plain {
+impl Backend for ReferenceBackend {
     fn start(&mut self, _: &Compute, _: &Assets) -> Result<(String, String), String> {
         Ok(("a thread".into(), "nothing".into()))
     }
 
-    fn make(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError> {
+    fn make_trainer(&mut self, network: &Network) -> Result<Box<dyn Trainer>, TrainerError> {
         let Network { model, inputs, outputs, .. } = network;
         match model {
             ModelSpec::Encoder(model) => {
@@ -44,14 +44,18 @@ fn with_peer(peer: impl FnOnce(UnixStream) + Send + 'static) -> Arc<Process> {
 }
 
 /// A remote trainer for adapters on an encoder among the assets, with one logit.
-pub(crate) fn of_texts(model: &family::Encoder, context: usize, assets: &Assets) -> RemoteTrainer {
+pub(crate) fn remote_text_trainer(
+    model: &family::Encoder,
+    context: usize,
+    assets: &Assets,
+) -> RemoteTrainer {
     let model = ModelSpec::Encoder(model.clone());
     RemoteTrainer::open(served(assets.clone()), &model, context, 1).unwrap()
 }
 
 fn served(assets: Assets) -> Arc<Process> {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
-    thread::spawn(move || serve(theirs, &mut Plain(assets)));
+    thread::spawn(move || serve(theirs, &mut ReferenceBackend(assets)));
     let version = call::VERSION;
     let start = call::Start {
         version,
@@ -77,7 +81,7 @@ fn conforms() {
 #[test]
 fn another_version_is_refused_in_words() {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
-    thread::spawn(move || serve(theirs, &mut Plain(Assets::none())));
+    thread::spawn(move || serve(theirs, &mut ReferenceBackend(Assets::none())));
     let start = call::Start {
         version: 999,
         compute: Compute::default(),
@@ -108,7 +112,8 @@ fn sums_that_cannot_be_and_foreign_answers_are_errors() {
             frame::write(&mut stream, &opened, &[]).unwrap();
             let call: call::Call = frame::read(&mut stream).unwrap().unwrap();
             let _: Vec<f32> =
-                frame::numbers(&mut stream, call.parameters + call.values + call.labels).unwrap();
+                frame::read_numbers(&mut stream, call.parameters + call.values + call.labels)
+                    .unwrap();
             frame::write(&mut stream, &answer, &[bytemuck::cast_slice(&numbers)]).unwrap();
         });
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });

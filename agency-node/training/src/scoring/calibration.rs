@@ -11,10 +11,10 @@ use tributary_job::evaluation::RECORD_NORM;
 use tributary_job::{JobSpec, Normalisation};
 
 use crate::numerics::softmax;
-use crate::numerics::target::{Target, expected, sigmoid};
+use crate::numerics::target::{Target, expected_count, sigmoid};
 use crate::scoring::evaluation::predict;
 use crate::scoring::quality::clipped_sum;
-use crate::survival::times::Times;
+use crate::survival::times::SurvivalTimes;
 use crate::trainer::{Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
 
@@ -47,16 +47,18 @@ impl CalibrationRound<'_> {
         (table, norm): (&Dataset, &Normalisation),
         units: &[&[u32]],
     ) -> Result<Vec<f64>, TrainerError> {
-        let times = Times::new(self.spec.model.family().intervals());
-        let target = Target::of(&self.spec.data).unwrap_or_else(Target::event);
+        let times = SurvivalTimes::new(self.spec.model.family().intervals());
+        let target = Target::from_spec(&self.spec.data).unwrap_or_else(Target::event);
         let baseline = trainer.baseline_hazards(parameters);
         let (outputs, length) = (self.response.outputs(), self.response.coordinates());
         // The shared summation enforces RECORD_NORM on every unit, whatever is computed here.
         let sum = clipped_sum(units, length, true, |rows| {
             let scores = self.scores(trainer, parameters, (table, norm), rows)?;
-            let labels = table.learned(rows, norm);
-            let labels =
-                times.as_ref().map(|times| times.learned(&baseline, &labels)).unwrap_or(labels);
+            let labels = table.training_targets(rows, norm);
+            let labels = times
+                .as_ref()
+                .map(|times| times.training_labels(&baseline, &labels))
+                .unwrap_or(labels);
             let mut vectors = vec![0.0; rows.len() * length];
             let records =
                 scores.chunks_exact(outputs).zip(labels.chunks_exact(target.label_width()));
@@ -131,7 +133,7 @@ impl CalibrationRound<'_> {
             }
             (_, Response::Number) => ((score - truth) / NUMBER_RANGE, 1.0 / NUMBER_RANGE),
             (_, Response::Rate) => {
-                let expected = f64::from(expected(scores[0], label));
+                let expected = f64::from(expected_count(scores[0], label));
                 (expected - truth, expected)
             }
         };

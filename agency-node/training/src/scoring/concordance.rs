@@ -24,29 +24,29 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
         .collect();
     // Longest first; at equal times those without an event, which outlive the others.
     records.sort_unstable_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
-    let mut alive = Counts::new(sorted.len());
+    let mut at_risk = FenwickTree::new(sorted.len());
     // Twice the concordant pairs, and all that count, in integers.
     let (mut twice, mut pairs) = (0u128, 0u128);
     for tied in records.chunk_by(|a, b| a.0 == b.0 && a.1 == b.1) {
         for (_, event, rank) in tied {
             if *event {
-                let (below, equal) = (alive.below(*rank), alive.at(*rank));
+                let (below, equal) = (at_risk.below(*rank), at_risk.at(*rank));
                 twice += u128::from(2 * below + equal);
-                pairs += u128::from(alive.total);
+                pairs += u128::from(at_risk.total);
             }
         }
-        tied.iter().for_each(|(_, _, rank)| alive.add(*rank));
+        tied.iter().for_each(|(_, _, rank)| at_risk.add(*rank));
     }
     (pairs > 0).then(|| twice as f64 / (2.0 * pairs as f64))
 }
 
 /// Counts by rank with prefix sums (Fenwick 1994).
-struct Counts {
+struct FenwickTree {
     tree: Vec<u64>,
     total: u64,
 }
 
-impl Counts {
+impl FenwickTree {
     fn new(ranks: usize) -> Self {
         Self { tree: vec![0; ranks + 1], total: 0 }
     }

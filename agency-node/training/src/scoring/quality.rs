@@ -7,7 +7,7 @@
 //! The result is sensitive and leaves an agency only in a release. The caller adds the noise.
 
 use tributary_job::Normalisation;
-use tributary_job::evaluation::{AMOUNTS_LEN, Bins, LOSS_CAP, RECORD_NORM, TOKENS_LEN};
+use tributary_job::evaluation::{Bins, LOSS_CAP, RECORD_NORM, REGRESSION_LEN, TOKENS_LEN};
 
 use crate::batch::Rows;
 use crate::numerics::clipping::ClipNorm;
@@ -25,9 +25,9 @@ const GROUP: usize = 4096;
 /// records.
 ///
 /// The more alike a unit's predictions are, the longer its vector, and the more clipping reduces its weight. With
-/// `once`, a unit adds the mean of its records, which is never clipped, so all units weigh the same. That leaves a half
-/// to a quarter of the signal for the same noise, and is better only with very many held-out units (a test below has
-/// the figures).
+/// `average_per_unit`, a unit adds the mean of its records, which is never clipped, so all units weigh the same. That
+/// leaves a half to a quarter of the signal for the same noise, and is better only with very many held-out units (a
+/// test below has the figures).
 ///
 /// A record adds zeros if its prediction is not finite or its label is not a class.
 ///
@@ -40,7 +40,7 @@ pub fn contribution(
     units: &[&[u32]],
     norm: &Normalisation,
     bins: (Bins, usize),
-    once: bool,
+    average_per_unit: bool,
 ) -> Result<Vec<f64>, TrainerError> {
     let mut inputs = Vec::new();
     if !dataset.has_labels() {
@@ -51,12 +51,12 @@ pub fn contribution(
             dataset.features(rows, norm, &mut inputs);
             let losses =
                 trainer.window_losses(parameters, Rows::new(&inputs, dataset.input_width())?)?;
-            Ok(adding(losses.iter().map(|window| window_share(window, full)).collect()))
+            Ok(record_adder(losses.iter().map(|window| window_share(window, full)).collect()))
         });
     }
-    if dataset.has_amounts() {
-        return clipped_sum(units, AMOUNTS_LEN, once, |rows| {
-            amounts::contributions(trainer, parameters, dataset, rows, norm).map(adding)
+    if dataset.has_numeric_label() {
+        return clipped_sum(units, REGRESSION_LEN, average_per_unit, |rows| {
+            amounts::contributions(trainer, parameters, dataset, rows, norm).map(record_adder)
         });
     }
     let classes = trainer.outputs();
@@ -65,12 +65,12 @@ pub fn contribution(
             predict(trainer, parameters, dataset, rows, norm)
         });
     }
-    clipped_sum(units, bins.1 * 2 + 1, once, |rows| {
+    clipped_sum(units, bins.1 * 2 + 1, average_per_unit, |rows| {
         let probabilities = predict(trainer, parameters, dataset, rows, norm)?;
         let labels = dataset.labels(rows);
-        Ok(move |at: usize, own: &mut [f64]| {
+        Ok(move |at: usize, unit_vector: &mut [f64]| {
             if let Some((row, label)) = probabilities.chunks(classes).nth(at).zip(labels.get(at)) {
-                add(row, *label, bins, own);
+                add_record(row, *label, bins, unit_vector);
             }
         })
     })
@@ -89,10 +89,12 @@ fn sum_of_single_records(
     for group in rows.chunks(GROUP) {
         let (probabilities, mut sum) = (predict(group)?, vec![0.0; last + 1]);
         let records = probabilities.chunks(classes).zip(dataset.labels(group));
-        for (place, loss) in records.filter_map(|(row, label)| place_and_loss(row, label, bins)) {
+        for (coordinate, loss) in
+            records.filter_map(|(row, label)| coordinate_and_loss(row, label, bins))
+        {
             let mut clipped = [0.0; 2];
             add_clipped(&[1.0, loss], clip, &mut clipped);
-            sum[place] += clipped[0];
+            sum[coordinate] += clipped[0];
             sum[last] += clipped[1];
         }
         total.iter_mut().zip(&sum).for_each(|(total, v)| *total += v);
@@ -100,42 +102,45 @@ fn sum_of_single_records(
     Ok(total)
 }
 
-/// Sums the units' vectors of `length` values, each clipped to [`RECORD_NORM`]. `of_group` evaluates a group of records
-/// and returns a closure that adds the record at an index to its unit's vector.
+/// Sums the units' vectors of `length` values, each clipped to [`RECORD_NORM`]. `evaluate_group` evaluates a group of
+/// records and returns a closure that adds the record at an index to its unit's vector.
 pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
     units: &[&[u32]],
     length: usize,
-    once: bool,
-    mut of_group: impl FnMut(&[u32]) -> Result<A, TrainerError>,
+    average_per_unit: bool,
+    mut evaluate_group: impl FnMut(&[u32]) -> Result<A, TrainerError>,
 ) -> Result<Vec<f64>, TrainerError> {
     let clip = ClipNorm::new(RECORD_NORM)?;
-    let (mut total, mut own) = (vec![0.0; length], vec![0.0; length]);
+    let (mut total, mut unit_vector) = (vec![0.0; length], vec![0.0; length]);
     for group in units.chunks(GROUP) {
         // Sum each group separately, as the rounding error bounds assume.
-        let (add, mut places, mut sum) = (of_group(&group.concat())?, 0.., vec![0.0; length]);
+        let (add, mut places, mut sum) = (evaluate_group(&group.concat())?, 0.., vec![0.0; length]);
         for unit in group {
-            own.fill(0.0);
-            places.by_ref().take(unit.len()).for_each(|at| add(at, &mut own));
-            if once {
-                own.iter_mut().for_each(|value| *value /= unit.len().max(1) as f64);
+            unit_vector.fill(0.0);
+            places.by_ref().take(unit.len()).for_each(|at| add(at, &mut unit_vector));
+            if average_per_unit {
+                unit_vector.iter_mut().for_each(|value| *value /= unit.len().max(1) as f64);
             }
-            add_clipped(&own, clip, &mut sum);
+            add_clipped(&unit_vector, clip, &mut sum);
         }
         total.iter_mut().zip(&sum).for_each(|(total, v)| *total += v);
     }
     Ok(total)
 }
 
-fn add_clipped(own: &[f64], clip: ClipNorm, total: &mut [f64]) {
-    let squared = own.iter().map(|v| v * v).sum();
+fn add_clipped(unit_vector: &[f64], clip: ClipNorm, total: &mut [f64]) {
+    let squared = unit_vector.iter().map(|v| v * v).sum();
     let factor = clip.factor(squared).unwrap_or(0.0);
-    total.iter_mut().zip(own).for_each(|(t, v)| *t += factor * v);
+    total.iter_mut().zip(unit_vector).for_each(|(t, v)| *t += factor * v);
 }
 
 /// Returns a closure that adds the record at an index to a vector.
-fn adding<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [f64]) {
-    move |at, own| {
-        own.iter_mut().zip(records.get(at).into_iter().flatten()).for_each(|(own, v)| *own += v)
+fn record_adder<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [f64]) {
+    move |at, unit_vector| {
+        unit_vector
+            .iter_mut()
+            .zip(records.get(at).into_iter().flatten())
+            .for_each(|(unit_vector, v)| *unit_vector += v)
     }
 }
 
@@ -146,15 +151,15 @@ fn window_share(window: &TokenLosses, full: usize) -> [f64; TOKENS_LEN] {
         return [0.0; TOKENS_LEN];
     }
     let (tokens, full) = (window.tokens.min(full as u64) as f64, full as f64);
-    let right = (window.right as f64).min(tokens);
+    let right = (window.correct as f64).min(tokens);
     let loss = window.nats.clamp(0.0, tokens * LOSS_CAP) / LOSS_CAP;
     [tokens - right, right, loss].map(|v| v / full)
 }
 
 /// Adds one record.
-fn add(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
-    let Some((place, loss)) = place_and_loss(row, label, bins) else { return };
-    if let Some(count) = out.get_mut(place) {
+fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
+    let Some((coordinate, loss)) = coordinate_and_loss(row, label, bins) else { return };
+    if let Some(count) = out.get_mut(coordinate) {
         *count += 1.0;
     }
     if let Some(sum) = out.last_mut() {
@@ -163,7 +168,11 @@ fn add(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
 }
 
 /// The coordinate that counts a record, and its loss over [`LOSS_CAP`]; `None` if it adds nothing.
-fn place_and_loss(row: &[f32], label: f32, (bins, count): (Bins, usize)) -> Option<(usize, f64)> {
+fn coordinate_and_loss(
+    row: &[f32],
+    label: f32,
+    (bins, count): (Bins, usize),
+) -> Option<(usize, f64)> {
     let (probability, high, truth) = match row {
         [p] => (*p, label > 0.5, if label > 0.5 { *p } else { 1.0 - *p }),
         _ => {
@@ -188,7 +197,7 @@ mod tests {
     use rand_chacha::ChaCha20Rng;
     use rand_core::{RngCore as _, SeedableRng as _};
     use tributary_job::ParameterLayout;
-    use tributary_job::evaluation::{Quality, Source};
+    use tributary_job::evaluation::{Quality, SumProperties};
     use tributary_job::family;
     use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, Transform};
 
@@ -210,7 +219,7 @@ mod tests {
 
     fn model() -> (ReferenceTrainer, Vec<f32>) {
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
-        let mut parameters = ParameterLayout::of(&model, 1, 1).initial_parameters(1);
+        let mut parameters = ParameterLayout::from_model(&model, 1, 1).initial_parameters(1);
         parameters[0] = 3.0;
         (ReferenceTrainer::new(&model, 1, 1), parameters)
     }
@@ -227,7 +236,8 @@ mod tests {
             let sum =
                 contribution(&mut trainer, &parameters, &data, &units, &norm, bins, false).unwrap();
             let found =
-                Quality::of(&sum, &Source { bins: bins.0, sigma: 0.0, weight: 1.0 }).unwrap();
+                Quality::from_sum(&sum, &SumProperties { bins: bins.0, sigma: 0.0, weight: 1.0 })
+                    .unwrap();
             assert!((found.records - 300.0).abs() < 1e-6);
             assert!((found.accuracy.unwrap() - direct.accuracy.unwrap()).abs() < 1e-6);
             assert!((found.log_loss - direct.log_loss.unwrap()).abs() < 1e-6);
@@ -257,8 +267,9 @@ mod tests {
         let persons = data.persons().unwrap();
         for person in 0..persons.len() as u32 {
             let unit = [persons.rows_of(person)];
-            let mut of = |once| {
-                contribution(&mut trainer, &parameters, &data, &unit, &norm, bins, once).unwrap()
+            let mut of = |average_per_unit| {
+                contribution(&mut trainer, &parameters, &data, &unit, &norm, bins, average_per_unit)
+                    .unwrap()
             };
             let (sum, mean) = (of(false), of(true));
             let length = |sum: &[f64]| sum.iter().map(|v| v * v).sum::<f64>().sqrt();
@@ -279,21 +290,25 @@ mod tests {
         const COUNT: usize = 40;
         const RECORDS: usize = 8;
         let clip = ClipNorm::new(RECORD_NORM).unwrap();
-        let (mut clipped, mut once) = (vec![0.0; 2 * COUNT + 1], vec![0.0; 2 * COUNT + 1]);
+        let (mut clipped, mut average_per_unit) =
+            (vec![0.0; 2 * COUNT + 1], vec![0.0; 2 * COUNT + 1]);
         let mut rng = ChaCha20Rng::seed_from_u64(1);
         let mut next = || f64::from(rng.next_u32()) / 4_294_967_296.0;
         let persons = 4000;
         for _ in 0..persons {
             let (middle, spread) = (8.0 * next() - 4.0, 3.0 * next());
-            let mut own = vec![0.0; 2 * COUNT + 1];
+            let mut unit_vector = vec![0.0; 2 * COUNT + 1];
             for _ in 0..RECORDS {
                 let logit = middle + spread * (next() - 0.5);
                 let p = 1.0 / (1.0 + (-logit).exp());
                 let label = if next() < p { 1.0 } else { 0.0 };
-                add(&[p as f32], label, (Bins::Probability, COUNT), &mut own);
+                add_record(&[p as f32], label, (Bins::Probability, COUNT), &mut unit_vector);
             }
-            add_clipped(&own, clip, &mut clipped);
-            once.iter_mut().zip(&own).for_each(|(sum, v)| *sum += v / RECORDS as f64);
+            add_clipped(&unit_vector, clip, &mut clipped);
+            average_per_unit
+                .iter_mut()
+                .zip(&unit_vector)
+                .for_each(|(sum, v)| *sum += v / RECORDS as f64);
         }
         let right = |sum: &[f64]| {
             let (negative, positive) = sum[..2 * COUNT].split_at(COUNT);
@@ -301,23 +316,23 @@ mod tests {
             (right, sum[..2 * COUNT].iter().sum::<f64>())
         };
         let accuracy = |sum: &[f64]| right(sum).0 / right(sum).1;
-        let truth = accuracy(&once);
+        let truth = accuracy(&average_per_unit);
         let error = |sum: &[f64], held_out: f64| {
             let (bias, units) =
                 (accuracy(sum) - truth, right(sum).1 / f64::from(persons) * held_out);
             let share = COUNT as f64 * (truth * truth + (1.0 - truth) * (1.0 - truth));
             (bias * bias + share * (8.0 * RECORD_NORM / units).powi(2)).sqrt()
         };
-        assert!(error(&clipped, 500.0) < 0.6 * error(&once, 500.0));
-        assert!(error(&clipped, 10_000.0) > 2.0 * error(&once, 10_000.0));
+        assert!(error(&clipped, 500.0) < 0.6 * error(&average_per_unit, 500.0));
+        assert!(error(&clipped, 10_000.0) > 2.0 * error(&average_per_unit, 10_000.0));
     }
 
     /// Agencies with other software versions must contribute compatible values to the same sum.
     #[test]
     fn what_several_records_count_for_is_the_same_at_all_agencies() {
-        let counted = |own: [f64; 5]| {
+        let counted = |unit_vector: [f64; 5]| {
             let mut total = [0.0; 5];
-            add_clipped(&own, ClipNorm::new(RECORD_NORM).unwrap(), &mut total);
+            add_clipped(&unit_vector, ClipNorm::new(RECORD_NORM).unwrap(), &mut total);
             total[..4].iter().sum::<f64>()
         };
         let (alike, apart) = ([4.0, 0.0, 0.0, 0.0, 0.0], [1.0, 1.0, 1.0, 1.0, 0.0]);
@@ -328,20 +343,21 @@ mod tests {
     /// Predicted values count as incorrect tokens, with their squared error as the loss.
     #[test]
     fn a_record_of_numbers_adds_one_and_its_mean_squared_error() {
-        let of = |nats| window_share(&TokenLosses { nats, tokens: 4, right: 0 }, 4);
+        let of = |nats| window_share(&TokenLosses { nats, tokens: 4, correct: 0 }, 4);
         assert_eq!(
             [of(2.0), of(1e9), of(f64::NAN)],
             [[1.0, 0.0, 0.0625], [1.0, 0.0, 1.0], [0.0; 3]]
         );
-        let source = Source { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
+        let source = SumProperties { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
         let sum: Vec<f64> = of(2.0).iter().zip(of(6.0)).map(|(a, b)| a + b).collect();
-        let quality = Quality::of(&sum, &source).unwrap();
+        let quality = Quality::from_sum(&sum, &source).unwrap();
         assert_eq!((quality.records, quality.log_loss, quality.accuracy), (2.0, 1.0, None));
     }
 
     #[test]
     fn a_window_adds_shares_of_a_full_one_whatever_it_loses() {
-        let of = |nats, tokens, right| window_share(&TokenLosses { nats, tokens, right }, 8);
+        let of =
+            |nats, tokens, right| window_share(&TokenLosses { nats, tokens, correct: right }, 8);
         assert_eq!(of(16.0, 8, 2), [0.75, 0.25, 0.25]);
         // Half a window has half the weight, and the loss is capped.
         assert_eq!(of(4.0, 4, 4), [0.0, 0.5, 0.0625]);

@@ -62,7 +62,7 @@ impl Intervals {
 
     /// The probability of the event by the end of the last interval.
     pub fn probability(&self, hazards: &[f64]) -> f64 {
-        -(-self.to_the_end(hazards)).exp_m1()
+        -(-self.cumulative_hazard(hazards)).exp_m1()
     }
 
     /// Adds one record's loss and accuracy counts to `total`.
@@ -71,34 +71,34 @@ impl Intervals {
             total.nats = f64::NAN;
             return;
         };
-        total.nats += follow_up.expected(hazards).iter().sum::<f64>();
+        total.nats += follow_up.expected_events(hazards).iter().sum::<f64>();
         if let Some(hazard) = follow_up.event.and_then(|j| hazards.get(j)) {
             total.nats -= hazard;
         }
         if follow_up.known {
             // The event probability is one half at a cumulative hazard of ln 2.
-            let likely = self.to_the_end(hazards) >= std::f64::consts::LN_2;
+            let likely = self.cumulative_hazard(hazards) >= std::f64::consts::LN_2;
             total.known += 1;
-            total.right += u64::from(likely == follow_up.event.is_some());
+            total.correct += u64::from(likely == follow_up.event.is_some());
         }
     }
 
     /// Returns the cumulative hazard over all intervals.
-    fn to_the_end(&self, hazards: &[f64]) -> f64 {
+    fn cumulative_hazard(&self, hazards: &[f64]) -> f64 {
         let whole = FollowUp { whole: self.count(), part: 0.0, event: None, known: true };
-        whole.expected(hazards).iter().sum()
+        whole.expected_events(hazards).iter().sum()
     }
 }
 
 impl FollowUp {
     /// Returns the observed fraction of each interval, up to the end of follow-up.
-    pub fn shares(&self) -> impl Iterator<Item = f64> + use<> {
+    pub fn exposures(&self) -> impl Iterator<Item = f64> + use<> {
         std::iter::repeat_n(1.0, self.whole).chain([self.part])
     }
 
     /// Expected events in every interval of the time that the record was followed.
-    pub fn expected(&self, hazards: &[f64]) -> Vec<f64> {
-        self.shares().zip(hazards).map(|(share, hazard)| share * hazard.exp()).collect()
+    pub fn expected_events(&self, hazards: &[f64]) -> Vec<f64> {
+        self.exposures().zip(hazards).map(|(share, hazard)| share * hazard.exp()).collect()
     }
 }
 

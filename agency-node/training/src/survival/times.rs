@@ -9,13 +9,13 @@ use crate::survival::follow_up::{FollowUp, Intervals};
 use crate::trainer::EventLosses;
 
 /// Lower bound on a record's expected events, because its event may occur at time zero.
-const SOONEST: f64 = 1e-6;
+const MIN_EXPECTED_EVENTS: f64 = 1e-6;
 
 /// The time intervals of a survival job.
 #[derive(Debug, Clone)]
-pub(crate) struct Times(Intervals);
+pub(crate) struct SurvivalTimes(Intervals);
 
-impl Times {
+impl SurvivalTimes {
     /// Creates the intervals from their ends. Returns `None` for other jobs, which have no intervals.
     pub(crate) fn new(ends: &[f64]) -> Option<Self> {
         Intervals::new(ends).map(Self)
@@ -25,9 +25,9 @@ impl Times {
     pub(crate) fn baseline(&self, labels: &[f32]) -> Vec<f32> {
         // A prior of half an event per extra record keeps every hazard positive.
         let mut counted = vec![(0.5, 1.0); self.0.count()];
-        for followed in labels.iter().filter_map(|label| self.0.follow_up(*label)) {
-            counted.iter_mut().zip(followed.shares()).for_each(|(own, share)| own.1 += share);
-            followed
+        for follow_up in labels.iter().filter_map(|label| self.0.follow_up(*label)) {
+            counted.iter_mut().zip(follow_up.exposures()).for_each(|(own, share)| own.1 += share);
+            follow_up
                 .event
                 .and_then(|at| counted.get_mut(at))
                 .into_iter()
@@ -38,13 +38,13 @@ impl Times {
 
     /// Returns two values per label: the event indicator, and the log of the expected baseline events. Both are NaN for
     /// an invalid label.
-    pub(crate) fn learned(&self, baseline: &[f32], labels: &[f32]) -> Vec<f32> {
+    pub(crate) fn training_labels(&self, baseline: &[f32], labels: &[f32]) -> Vec<f32> {
         let of = |label: &f32| match self.0.follow_up(*label) {
-            Some(followed) => {
-                let expected = followed.shares().zip(baseline);
+            Some(follow_up) => {
+                let expected = follow_up.exposures().zip(baseline);
                 let expected: f64 = expected.map(|(share, rate)| share * f64::from(*rate)).sum();
-                let event = if followed.event.is_some() { 1.0 } else { 0.0 };
-                [event, expected.max(SOONEST).ln() as f32]
+                let event = if follow_up.event.is_some() { 1.0 } else { 0.0 };
+                [event, expected.max(MIN_EXPECTED_EVENTS).ln() as f32]
             }
             None => [f32::NAN; 2],
         };
@@ -72,11 +72,11 @@ impl Times {
     /// the second. A censored record counts towards the first, in proportion to its follow-up. Returns `None` for an
     /// invalid label.
     pub(crate) fn outcomes(&self, label: f32) -> Option<[f64; 2]> {
-        let followed = self.0.follow_up(label)?;
-        let through = (followed.whole as f64 + followed.part) / self.0.count() as f64;
-        Some(match followed.event {
-            Some(_) => [through / 2.0, 1.0 - through / 2.0],
-            None => [through, 0.0],
+        let follow_up = self.0.follow_up(label)?;
+        let observed_fraction = (follow_up.whole as f64 + follow_up.part) / self.0.count() as f64;
+        Some(match follow_up.event {
+            Some(_) => [observed_fraction / 2.0, 1.0 - observed_fraction / 2.0],
+            None => [observed_fraction, 0.0],
         })
     }
 
@@ -98,15 +98,15 @@ mod tests {
 
     #[test]
     fn a_record_counts_its_event_against_what_was_to_be_expected() {
-        let times = Times::new(&[1.0, 3.0]).unwrap();
+        let times = SurvivalTimes::new(&[1.0, 3.0]).unwrap();
         let baseline = [0.5, 0.2];
         // Three cases: an event halfway through the second interval, censoring at the end, and a missing time.
-        let learned = times.learned(&baseline, &[2.0, -9.0, f32::NAN]);
+        let learned = times.training_labels(&baseline, &[2.0, -9.0, f32::NAN]);
         for (found, wanted) in learned.iter().zip([1.0, 0.6f32.ln(), 0.0, 0.7f32.ln()]) {
             assert!((found - wanted).abs() < 1e-6, "{learned:?}");
         }
         assert!(learned[4].is_nan() && learned[5].is_nan());
-        let likely = Times::probability(&baseline, 2f32.ln());
+        let likely = SurvivalTimes::probability(&baseline, 2f32.ln());
         assert!((likely - (1.0 - (-1.4f32).exp())).abs() < 1e-6);
         let mut total = EventLosses::default();
         times.add_loss(&baseline, (2f32.ln(), 2.0), &mut total);
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn what_a_first_round_counts_says_the_baseline() {
-        let times = Times::new(&[1.0, 3.0]).unwrap();
+        let times = SurvivalTimes::new(&[1.0, 3.0]).unwrap();
         assert_eq!(times.moments(2.0), [(1, 0.5), (2, 0.5), (4, 1.0)]);
         assert_eq!(times.moments(-7.0), [(2, 1.0)]);
         assert_eq!(times.outcomes(2.0), Some([0.375, 0.625]));

@@ -54,8 +54,8 @@ impl Sizes {
                 let tables = if network.tied { 1 } else { 2 };
                 let embeddings = tables * u64::from(network.vocabulary) * u64::from(network.width);
                 Some(Self {
-                    parameters: network.numbers(),
-                    linear_parameters: network.numbers().saturating_sub(embeddings),
+                    parameters: network.parameter_count(),
+                    linear_parameters: network.parameter_count().saturating_sub(embeddings),
                     blocks: [network.layers, network.width, network.hidden, network.heads],
                     dense_attention: false,
                     logits: network.vocabulary,
@@ -86,23 +86,28 @@ impl Footprint {
         let sizes = Sizes::new(model, data)?;
         let [layers, width, hidden, heads] = sizes.blocks.map(f64::from);
         let (positions, linear) = (f64::from(sizes.positions), sizes.linear_parameters as f64);
-        let value = if compute.precision == Precision::Full { 4.0 } else { 2.0 };
-        let mapped = if compute.precision == Precision::FourBit { FOUR_BIT_BYTES } else { value };
-        let base = linear * mapped + (sizes.parameters as f64 - linear) * value;
+        let bytes_per_value = if compute.precision == Precision::Full { 4.0 } else { 2.0 };
+        let bytes_per_weight =
+            if compute.precision == Precision::FourBit { FOUR_BIT_BYTES } else { bytes_per_value };
+        let base = linear * bytes_per_weight + (sizes.parameters as f64 - linear) * bytes_per_value;
         // Normalisations and adapters keep their inputs in f32 at any precision.
         let scores = 4.0 * heads * positions * positions;
         let kept_scores = if sizes.dense_attention { 2.0 * scores } else { 0.0 };
         let block = 4.0 * positions * (14.0 * width + 4.0 * hidden) + kept_scores;
         let checkpointing = compute.checkpointing.unwrap_or(layers * block > MAX_KEPT_ACTIVATIONS);
-        let kept = layers * if checkpointing { value * positions * width } else { block };
+        let saved_activations =
+            layers * if checkpointing { bytes_per_value * positions * width } else { block };
         // One block with its gradients, attention without a fused kernel, and the logits with their gradients.
-        let passing =
-            2.0 * block + 3.0 * scores + 2.0 * value * positions * f64::from(sizes.logits);
+        let transient = 2.0 * block
+            + 3.0 * scores
+            + 2.0 * bytes_per_value * positions * f64::from(sizes.logits);
         let trained = model.parameters(data.input_width(), data.output_width())? as f64;
         Some(Self {
             base_bytes: base as u64,
-            working_bytes: (kept + passing + BYTES_PER_TRAINED_VALUE * trained + RUNTIME_BYTES)
-                as u64,
+            working_bytes: (saved_activations
+                + transient
+                + BYTES_PER_TRAINED_VALUE * trained
+                + RUNTIME_BYTES) as u64,
             checkpointing,
             base_parameters: sizes.parameters,
             positions: sizes.positions,

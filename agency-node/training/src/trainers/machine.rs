@@ -54,7 +54,7 @@ impl Machine {
         };
         let needs_it = !self.has_libtorch
             || self.compute.precision == Precision::FourBit
-            || decoder.resolved.network.numbers() >= LARGE_BASE
+            || decoder.resolved.network.parameter_count() >= LARGE_BASE
             || decoder.has_long_texts(data);
         let is_wanted = match self.kind {
             TrainerKind::Reference => false,
@@ -109,7 +109,7 @@ mod tests {
             let config = json!({"model_type": "qwen2", "hidden_size": width, "num_attention_heads": 4,
                 "num_hidden_layers": 28, "intermediate_size": 4 * width, "vocab_size": 1000, "max_position_embeddings": 4096});
             let resolved = Resolved {
-                network: DecoderNetwork::describe(&config).unwrap(),
+                network: DecoderNetwork::from_config(&config).unwrap(),
                 ..Resolved::default()
             };
             ModelSpec::Pretrained(Pretrained {

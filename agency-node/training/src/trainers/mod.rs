@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tributary_job::family::{FAMILIES_OF_DEVICE, FAMILIES_OF_PROGRAM, ModelSpec, TrainedBy};
+use tributary_job::family::{CUDA_FAMILIES, LIBTORCH_FAMILIES, ModelSpec, TrainedBy};
 use tributary_job::spec::DataSpec;
 
 pub use crate::compute::has_cuda;
@@ -72,25 +72,27 @@ pub fn needs_program(model: &ModelSpec) -> bool {
 }
 
 /// The families that [`PROGRAM`] trains on this machine, as policies name them; this program itself trains the others.
-pub fn families_of_program(kind: TrainerKind, device: Device) -> Vec<&'static str> {
+pub fn libtorch_families(kind: TrainerKind, device: Device) -> Vec<&'static str> {
     match kind {
         TrainerKind::Reference => Vec::new(),
-        _ if has_cuda(device) => [&FAMILIES_OF_PROGRAM[..], &FAMILIES_OF_DEVICE[..]].concat(),
-        _ => FAMILIES_OF_PROGRAM.to_vec(),
+        _ if has_cuda(device) => [&LIBTORCH_FAMILIES[..], &CUDA_FAMILIES[..]].concat(),
+        _ => LIBTORCH_FAMILIES.to_vec(),
     }
 }
 
-/// Whether [`make`] takes a while for a model: it reads a base model, or starts [`PROGRAM`].
-pub fn takes_long(model: &ModelSpec, device: Device) -> bool {
+/// Whether [`make_trainer`] takes a while for a model: it reads a base model, or starts [`PROGRAM`].
+pub fn is_slow_to_open(model: &ModelSpec, device: Device) -> bool {
     match model.family().trained_by() {
         TrainedBy::Texts(_) | TrainedBy::Program | TrainedBy::Transformers => true,
         TrainedBy::Images(_) => has_cuda(device),
-        TrainedBy::Reference | TrainedBy::Cox(_) | TrainedBy::Trees(_) | TrainedBy::Nobody => false,
+        TrainedBy::Reference | TrainedBy::Cox(_) | TrainedBy::Trees(_) | TrainedBy::NoTrainer => {
+            false
+        }
     }
 }
 
 /// [`Trainer::name`] of the trainer for a model.
-pub fn name_of(model: &ModelSpec) -> &'static str {
+pub fn trainer_name(model: &ModelSpec) -> &'static str {
     match model.family().trained_by() {
         TrainedBy::Reference => "reference",
         TrainedBy::Cox(_) => "cox",
@@ -99,7 +101,7 @@ pub fn name_of(model: &ModelSpec) -> &'static str {
         TrainedBy::Texts(_) => "texts",
         TrainedBy::Program => "torch",
         TrainedBy::Transformers => "transformers",
-        TrainedBy::Nobody => "none",
+        TrainedBy::NoTrainer => "none",
     }
 }
 
@@ -109,7 +111,7 @@ pub fn name_of(model: &ModelSpec) -> &'static str {
 ///
 /// # Errors
 /// The model does not fit the data, or cannot be trained here. The message gives the remedy.
-pub fn make(
+pub fn make_trainer(
     kind: TrainerKind,
     (model, data): (&ModelSpec, &DataSpec),
     compute: &Compute,
@@ -119,8 +121,8 @@ pub fn make(
     let (inputs, outputs) = (data.input_width(), data.output_width());
     match model.family().trained_by() {
         TrainedBy::Reference => {
-            let trainer = ReferenceTrainer::of(model, data);
-            let threads = compute.threads_with(trainer.bytes_per_thread());
+            let trainer = ReferenceTrainer::from_spec(model, data);
+            let threads = compute.threads_within_memory(trainer.bytes_per_thread());
             Ok(Box::new(trainer.with_threads(threads)))
         }
         TrainedBy::Cox(model) => {
@@ -128,16 +130,16 @@ pub fn make(
         }
         TrainedBy::Trees(trees) => {
             let trainer = TreesTrainer::new(trees, data);
-            Ok(Box::new(trainer.with_threads(compute.threads_with(0))))
+            Ok(Box::new(trainer.with_threads(compute.threads_within_memory(0))))
         }
         TrainedBy::Images(images)
             if kind == TrainerKind::Reference || !has_cuda(compute.device) =>
         {
-            let threads = compute.threads_with(bytes_per_thread(model, inputs, outputs));
+            let threads = compute.threads_within_memory(bytes_per_thread(model, inputs, outputs));
             image_trainer(images, inputs, outputs, threads).map_err(|e| e.to_string())
         }
         TrainedBy::Texts(texts) if kind == TrainerKind::Reference || !has_cuda(compute.device) => {
-            let threads = compute.threads_with(bytes_per_thread(model, inputs, outputs));
+            let threads = compute.threads_within_memory(bytes_per_thread(model, inputs, outputs));
             text_trainer(texts, inputs, outputs, assets, threads).map_err(|e| e.to_string())
         }
         TrainedBy::Program if kind == TrainerKind::Reference => {
@@ -154,7 +156,7 @@ pub fn make(
         TrainedBy::Transformers => Err(format!(
             "this model needs {TRANSFORMERS_PROGRAM}, which `trainer = \"auto\"` or `--trainer auto` allows"
         )),
-        TrainedBy::Nobody => Err("there is no model to train".to_owned()),
+        TrainedBy::NoTrainer => Err("there is no model to train".to_owned()),
     }
 }
 
@@ -163,9 +165,9 @@ pub fn make(
 fn bytes_per_thread(model: &ModelSpec, inputs: usize, outputs: usize) -> u64 {
     let record = match model.family().trained_by() {
         TrainedBy::Images(images) => {
-            images.shape().map_or(0, |shape| shape.bytes_of_image(images.kernel))
+            images.shape().map_or(0, |shape| shape.bytes_per_image(images.kernel))
         }
-        TrainedBy::Texts(texts) => texts.bytes_of_text(u32::try_from(inputs).unwrap_or(u32::MAX)),
+        TrainedBy::Texts(texts) => texts.bytes_per_text(u32::try_from(inputs).unwrap_or(u32::MAX)),
         _ => 0,
     };
     let parameters = model.parameters(inputs, outputs).unwrap_or(u64::MAX);
@@ -201,11 +203,11 @@ mod tests {
         let eight = NonZeroUsize::new(8).unwrap();
         let threads = |sums| {
             let compute = Compute { threads: eight, sums, ..Compute::default() };
-            compute.threads_with(bytes).get()
+            compute.threads_within_memory(bytes).get()
         };
         let found = [0, bytes - 1, bytes, 3 * bytes, 100 * bytes, u64::MAX].map(threads);
         assert_eq!(found, [1, 1, 2, 4, 8, 8]);
-        assert_eq!(Compute::default().threads_with(0).get(), 1);
+        assert_eq!(Compute::default().threads_within_memory(0).get(), 1);
     }
 
     #[test]
@@ -214,10 +216,15 @@ mod tests {
         let own: ModelSpec = serde_json::from_str(text).unwrap();
         let none = || -> Arc<Process> { panic!("nothing to start") };
         let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());
-        let refused =
-            make(TrainerKind::Reference, (&own, &data), &Compute::default(), &Assets::none(), none)
-                .map(|_| ())
-                .unwrap_err();
+        let refused = make_trainer(
+            TrainerKind::Reference,
+            (&own, &data),
+            &Compute::default(),
+            &Assets::none(),
+            none,
+        )
+        .map(|_| ())
+        .unwrap_err();
         assert!(refused.contains("\"graph\"") && refused.contains(PROGRAM), "{refused}");
         for model in
             [ModelSpec::Mlp(Mlp { hidden: vec![3] }), ModelSpec::Cox(Cox { intervals: vec![1.0] })]
@@ -225,12 +232,18 @@ mod tests {
             for kind in [TrainerKind::Auto, TrainerKind::Reference] {
                 assert!(
                     !needs_program(&model)
-                        && !takes_long(&model, Device::Cuda)
-                        && make(kind, (&model, &data), &Compute::default(), &Assets::none(), none)
-                            .is_ok()
+                        && !is_slow_to_open(&model, Device::Cuda)
+                        && make_trainer(
+                            kind,
+                            (&model, &data),
+                            &Compute::default(),
+                            &Assets::none(),
+                            none
+                        )
+                        .is_ok()
                 );
             }
         }
-        assert!(needs_program(&own) && takes_long(&own, Device::Cpu));
+        assert!(needs_program(&own) && is_slow_to_open(&own, Device::Cpu));
     }
 }

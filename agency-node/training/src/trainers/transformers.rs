@@ -12,9 +12,9 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use super::footprint::Footprint;
 use crate::compute::{Compute, has_cuda};
 use crate::remote::{
-    AdapterRequest, Library, Network, Process, Program, RemoteTrainer, Running, SplitTrainer,
+    AdapterRequest, Library, Network, Process, Program, RemoteTrainer, SplitTrainer, TrainerStatus,
 };
-use crate::trainer::KEPT_BYTES;
+use crate::trainer::MAX_CACHE_BYTES;
 
 /// The model types that a job's base can have and that are among `allowed`; `None` allows all.
 pub fn model_types(model: &ModelSpec, allowed: Option<&[String]>) -> Vec<String> {
@@ -37,25 +37,31 @@ pub fn network(
     assets: &Assets,
     allowed: Option<&[String]>,
 ) -> Result<Network, String> {
-    let unserved = || format!("the transformers trainer does not support the model family {:?}", model.family().name());
+    let unsupported = || {
+        format!(
+            "the transformers trainer does not support the model family {:?}",
+            model.family().name()
+        )
+    };
     let (lora, task, maps, own) = match model {
         ModelSpec::Pretrained(decoder) => {
             let (network, lora) = (&decoder.resolved.network, &decoder.lora);
-            let maps =
-                lora.blocks(network.layers).flat_map(|block| network.adapted(block, &lora.targets));
+            let maps = lora
+                .blocks(network.layers)
+                .flat_map(|block| network.adapted_layers(block, &lora.targets));
             (lora, Task::Causal, maps.collect(), None)
         }
         ModelSpec::Transformers(own) => (&own.lora, own.task(), own.adapted_maps(), Some(own)),
-        _ => return Err(unserved()),
+        _ => return Err(unsupported()),
     };
-    let footprint = Footprint::new((model, data), compute).ok_or_else(unserved)?;
-    let files = model.base_files().ok_or_else(unserved)?.files;
+    let footprint = Footprint::new((model, data), compute).ok_or_else(unsupported)?;
+    let files = model.base_files().ok_or_else(unsupported)?.files;
     let find =
         |file: &PublicFile| assets.find("base model", &file.sha256).map_err(|e| e.to_string());
     let request = AdapterRequest {
         task,
         allowed_types: allowed.map(<[String]>::to_vec),
-        config: find(files.iter().find(|file| file.is_config()).ok_or_else(unserved)?)?,
+        config: find(files.iter().find(|file| file.is_config()).ok_or_else(unsupported)?)?,
         weights: files
             .iter()
             .filter(|file| file.is_weights())
@@ -70,10 +76,10 @@ pub fn network(
         pixels: own.and_then(|own| own.resolved.pixels.clone()),
         checkpointing: footprint.checkpointing,
         device_bytes: footprint.total_bytes(),
-        cache_bytes: KEPT_BYTES,
+        cache_bytes: MAX_CACHE_BYTES,
     };
     if let ModelSpec::Pretrained(decoder) = model {
-        decoder_matches(&request.config, &decoder.resolved.network)?;
+        check_decoder_config(&request.config, &decoder.resolved.network)?;
     }
     let (inputs, outputs) = (data.input_width(), data.output_width());
     Ok(Network { model: model.clone(), inputs, outputs, adapters: Some(Box::new(request)) })
@@ -83,11 +89,11 @@ pub fn network(
 ///
 /// # Errors
 /// If the file cannot be read, or describes another network.
-pub fn decoder_matches(config: &Path, stated: &DecoderNetwork) -> Result<(), String> {
+pub fn check_decoder_config(config: &Path, stated: &DecoderNetwork) -> Result<(), String> {
     let refuse = |problem: String| format!("{}: {problem}", config.display());
     let text = std::fs::read(config).map_err(|e| refuse(e.to_string()))?;
     let settings = serde_json::from_slice(&text).map_err(|e| refuse(e.to_string()))?;
-    if DecoderNetwork::describe(&settings).map_err(refuse)? == *stated {
+    if DecoderNetwork::from_config(&settings).map_err(refuse)? == *stated {
         return Ok(());
     }
     Err(refuse("the job's model.resolved.network does not match this file".into()))
@@ -102,7 +108,7 @@ pub fn open(
     program: &Program,
     processes: Option<NonZeroUsize>,
     network: &Network,
-) -> Result<(SplitTrainer<RemoteTrainer>, Running), String> {
+) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
     // The outputs of a frozen base are cached in one process, where a node can fill the cache in table order.
     let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
     let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
@@ -116,7 +122,7 @@ pub fn open(
     let load =
         |process| RemoteTrainer::open_network(process, network.clone()).map_err(|e| e.to_string());
     let first = start(0);
-    let mut running = first.running()?;
+    let mut running = first.ensure_running()?;
     // The policy's estimate of main memory has assumed a GPU.
     if running.gpus == 0 && has_cuda(program.compute.device) {
         return Err("this machine has a GPU driver, but PyTorch finds no GPU: repair that, or set device = \"cpu\"".into());

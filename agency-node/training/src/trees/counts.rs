@@ -4,37 +4,37 @@ use tributary_data::Dataset;
 use tributary_job::family::Trees;
 use tributary_job::family::trees::{Outcomes, bins};
 
-use super::codes::Codes;
-use super::sums::{STEPS, steps};
-use crate::chosen::ChosenUnits;
+use super::binned::BinnedTable;
+use super::sums::{FIXED_POINT_SCALE, to_fixed_point};
 use crate::numerics::clipping::Weighting;
 use crate::numerics::softmax;
-use crate::survival::times::Times;
+use crate::selected_units::SelectedUnits;
+use crate::survival::times::SurvivalTimes;
 
 /// Sums clipped counts over units. The layout is: counts per outcome; per bin for each numeric column, or per bin and
 /// outcome for each categorical one; then count, sum and sum of squares of a numeric label, or the follow-up moments of
 /// a survival label.
 ///
 /// Numeric and survival labels are split between two outcomes. Records without a valid label are skipped.
-pub(super) fn of_table(
+pub(super) fn sum_counts(
     trees: &Trees,
-    (kind, times): (Outcomes, Option<&Times>),
+    (kind, times): (Outcomes, Option<&SurvivalTimes>),
     table: &Dataset,
-    units: &ChosenUnits,
+    units: &SelectedUnits,
     weighting: Weighting,
 ) -> Vec<f64> {
-    let codes = Codes::of_table(trees, table);
-    let (outcomes, counted) = (kind.number(), trees.counted(kind));
+    let codes = BinnedTable::from_table(trees, table);
+    let (outcomes, counted) = (kind.count(), trees.statistics_counts(kind));
     let mut total = vec![0i64; counted + kind.moments()];
     let (mut own, mut touched) = (vec![0.0; total.len()], Vec::new());
-    let (weight, number_counts) = (trees.column_weight(kind), trees.counts_of_number());
+    let (weight, number_counts) = (trees.column_weight(kind), trees.numeric_column_counts());
     let bins_per_count = trees.bins_per_count();
     for unit in 0..units.len() {
         for row in units.rows(unit) {
             let label = table.label(*row);
             let shares = match times {
                 Some(times) => times.outcomes(label).map(|own| vec![(0, own[0]), (1, own[1])]),
-                None => shares(kind, table, *row),
+                None => outcome_weights(kind, table, *row),
             };
             let Some(shares) = shares else { continue };
             let mut add = |at: usize, value: f64| {
@@ -73,15 +73,15 @@ pub(super) fn of_table(
         let squared = touched.iter().map(|at| own[*at] * own[*at]).sum();
         let factor = weighting.factor(squared).unwrap_or(0.0);
         for at in touched.drain(..) {
-            total[at] += steps(factor * own[at]);
+            total[at] += to_fixed_point(factor * own[at]);
             own[at] = 0.0;
         }
     }
-    total.iter().map(|steps| *steps as f64 / STEPS).collect()
+    total.iter().map(|steps| *steps as f64 / FIXED_POINT_SCALE).collect()
 }
 
 /// Returns a record's outcomes with their weights, which sum to 1.
-fn shares(kind: Outcomes, table: &Dataset, row: u32) -> Option<Vec<(usize, f64)>> {
+fn outcome_weights(kind: Outcomes, table: &Dataset, row: u32) -> Option<Vec<(usize, f64)>> {
     let number = table.label_cells(row).first().copied().map(f64::from);
     let high = match kind {
         Outcomes::Classes(classes) => {

@@ -7,13 +7,13 @@ use std::num::NonZeroUsize;
 use tributary_job::family::Trees;
 use tributary_job::family::trees::{BUCKETS, Forest, Histograms, Split};
 
-use super::codes::{Codes, Selection};
-use super::kept::Records;
-use super::parallel::{blocks, in_parts};
-use super::sums::{STEPS, steps};
-use crate::chosen::ChosenUnits;
+use super::binned::{BinnedTable, Selection};
+use super::output_cache::CachedRecords;
+use super::parallel::{blocks, map_ranges};
+use super::sums::{FIXED_POINT_SCALE, to_fixed_point};
 use crate::numerics::clipping::Weighting;
 use crate::numerics::target::Target;
+use crate::selected_units::SelectedUnits;
 use crate::trainer::ClippedSum;
 
 /// The histograms that one round computes.
@@ -68,12 +68,12 @@ impl<'a> HistogramSum<'a> {
     /// Sums the histograms over `units`. `labels` returns the given rows' labels and the number of values per label.
     pub(super) fn sum(
         &self,
-        records: &Records,
-        units: &ChosenUnits,
+        records: &CachedRecords,
+        units: &SelectedUnits,
         labels: impl Fn(&[u32]) -> (Vec<f32>, usize) + Sync,
         threads: NonZeroUsize,
     ) -> ClippedSum {
-        let parts = in_parts(units.len(), threads, |range| {
+        let parts = map_ranges(units.len(), threads, |range| {
             let (mut sums, mut counts) = (vec![0; self.layout.leaves().end], ClippedSum::zeros(0));
             for range in blocks(range) {
                 let units: Vec<&[u32]> = range.map(|unit| units.rows(unit)).collect();
@@ -84,18 +84,21 @@ impl<'a> HistogramSum<'a> {
         });
         let merged = parts.into_iter().reduce(|(mut sums, mut counts), (more, other)| {
             sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
-            (counts.non_finite, counts.within) =
-                (counts.non_finite + other.non_finite, counts.within + other.within);
+            (counts.non_finite, counts.unclipped) =
+                (counts.non_finite + other.non_finite, counts.unclipped + other.unclipped);
             (sums, counts)
         });
         let (sums, counts) = merged.unwrap_or((Vec::new(), ClippedSum::zeros(0)));
-        ClippedSum { sum: sums.into_iter().map(|steps| steps as f64 / STEPS).collect(), ..counts }
+        ClippedSum {
+            sum: sums.into_iter().map(|steps| steps as f64 / FIXED_POINT_SCALE).collect(),
+            ..counts
+        }
     }
 
     /// Computes and clips the units' derivatives. A unit's norm is bounded by the sum of its records' norms.
     fn block(
         &self,
-        records: &Records,
+        records: &CachedRecords,
         units: &[&[u32]],
         labels: &impl Fn(&[u32]) -> (Vec<f32>, usize),
         counts: &mut ClippedSum,
@@ -121,7 +124,7 @@ impl<'a> HistogramSum<'a> {
             };
             let factor = self.weighting.factor(squared);
             counts.non_finite += usize::from(factor.is_none());
-            counts.within += usize::from(factor == Some(1.0));
+            counts.unclipped += usize::from(factor == Some(1.0));
             factors.extend(std::iter::repeat_n(factor.unwrap_or(0.0), unit.len()));
         }
         // A value that is not finite has the factor 0, and their product, NaN, becomes 0 in fixed point.
@@ -133,7 +136,7 @@ impl<'a> HistogramSum<'a> {
                 clipped
                     .iter_mut()
                     .zip(values)
-                    .for_each(|(slot, value)| *slot = steps(factor * f64::from(*value)));
+                    .for_each(|(slot, value)| *slot = to_fixed_point(factor * f64::from(*value)));
             }
             clipped
         };
@@ -147,7 +150,7 @@ impl<'a> HistogramSum<'a> {
     /// `[rows][gradients, curvatures]`.
     fn derivatives(
         &self,
-        records: &Records,
+        records: &CachedRecords,
         rows: &[u32],
         (labels, label_width): (Vec<f32>, usize),
     ) -> Vec<f32> {
@@ -178,7 +181,7 @@ impl<'a> HistogramSum<'a> {
         all
     }
 
-    fn add_block(&self, codes: &Codes, block: &Block, sums: &mut [i64]) {
+    fn add_block(&self, codes: &BinnedTable, block: &Block, sums: &mut [i64]) {
         // The width is a constant in each arm, so that the inner loop has one vector addition per column.
         match self.layout.width() {
             2 => {
@@ -198,7 +201,7 @@ impl<'a> HistogramSum<'a> {
 
     fn add_histograms<const WIDTH: usize>(
         &self,
-        codes: &Codes,
+        codes: &BinnedTable,
         rows: &[u32],
         values: &[[i64; WIDTH]],
         sums: &mut [i64],
@@ -263,7 +266,7 @@ fn add_columns<const WIDTH: usize, const COLUMNS: usize>(
     }
 }
 
-/// Sums cannot overflow: see [`STEPS`].
+/// Sums cannot overflow: see [`FIXED_POINT_SCALE`].
 #[inline(always)]
 fn add<const WIDTH: usize>(sums: &mut [i64; WIDTH], value: &[i64; WIDTH]) {
     for at in 0..WIDTH {

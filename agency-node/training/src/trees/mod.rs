@@ -4,13 +4,13 @@
 //! point, so they do not depend on record order or thread count, and each record's contribution is exact. The trainer
 //! must not depend on data sources, noise or peers.
 
-mod codes;
+mod binned;
 mod counts;
-mod explained;
 mod histograms;
-mod kept;
+mod output_cache;
 mod parallel;
 mod probe;
+mod split_features;
 mod sums;
 
 use std::num::NonZeroUsize;
@@ -18,20 +18,20 @@ use std::num::NonZeroUsize;
 use tributary_data::Dataset;
 use tributary_job::Normalisation;
 use tributary_job::family::Trees;
-use tributary_job::family::trees::{Forest, Outcomes, Way};
+use tributary_job::family::trees::{Forest, Outcomes, SumKind};
 use tributary_job::spec::DataSpec;
 
 use crate::batch::{Batch, Rows};
-use crate::chosen::ChosenUnits;
 use crate::numerics::clipping::{ClipNorm, Weighting};
 use crate::numerics::target::Target;
-use crate::survival::times::Times;
+use crate::selected_units::SelectedUnits;
+use crate::survival::times::SurvivalTimes;
 use crate::trainer::{ClippedSum, EventLosses, Trainer, TrainerError, check_call};
-pub(crate) use explained::last_splits;
 use histograms::HistogramSum;
-use kept::{Kept, Records};
+use output_cache::{CachedRecords, OutputCache};
 pub use probe::ForestProbe;
-use sums::Summing;
+pub(crate) use split_features::last_splits;
+use sums::LeafSum;
 
 const NAME: &str = "trees";
 
@@ -40,29 +40,29 @@ const NAME: &str = "trees";
 pub struct TreesTrainer {
     trees: Trees,
     target: Target,
-    times: Option<Times>,
+    times: Option<SurvivalTimes>,
     outcomes: Outcomes,
     outputs: usize,
     dimension: usize,
     threads: NonZeroUsize,
-    kept: Kept,
+    cache: OutputCache,
 }
 
 impl TreesTrainer {
     /// Creates a single-threaded trainer.
     pub fn new(trees: &Trees, data: &DataSpec) -> Self {
-        let times = Times::new(&trees.intervals);
+        let times = SurvivalTimes::new(&trees.intervals);
         let target = match times {
             Some(_) => Target::event(),
-            None => Target::of(data).unwrap_or_else(|| Target::classes(data.output_width())),
+            None => Target::from_spec(data).unwrap_or_else(|| Target::classes(data.output_width())),
         };
         let outputs = target.outputs();
-        let (threads, kept) = (NonZeroUsize::MIN, Kept::default());
-        let dimension = trees.total(outputs);
-        let (trees, outcomes) = (trees.clone(), Outcomes::of(trees, data));
+        let (threads, cache) = (NonZeroUsize::MIN, OutputCache::default());
+        let dimension = trees.parameter_count(outputs);
+        let (trees, outcomes) = (trees.clone(), Outcomes::from_data(trees, data));
         // Without noise, gradients need no bound.
-        let target = if trees.way().is_newton() { target } else { target.bounded() };
-        Self { trees, target, times, outcomes, outputs, dimension, threads, kept }
+        let target = if trees.sum_kind().is_newton() { target } else { target.bounded() };
+        Self { trees, target, times, outcomes, outputs, dimension, threads, cache }
     }
 
     /// Sets the number of threads.
@@ -73,10 +73,12 @@ impl TreesTrainer {
 
     /// Applies the link function to raw outputs, `[rows, outputs]`.
     fn to_predictions(&self, forest: &Forest<'_>, mut all: Vec<f32>) -> Vec<f32> {
-        all.chunks_exact_mut(self.outputs).for_each(|outputs| self.target.say(outputs));
+        all.chunks_exact_mut(self.outputs)
+            .for_each(|outputs| self.target.convert_to_predictions(outputs));
         if self.times.is_some() {
             let baseline = forest.baseline();
-            all.iter_mut().for_each(|output| *output = Times::probability(baseline, *output));
+            all.iter_mut()
+                .for_each(|output| *output = SurvivalTimes::probability(baseline, *output));
         }
         all
     }
@@ -89,15 +91,15 @@ impl TreesTrainer {
     ) -> Result<ClippedSum, TrainerError> {
         check_call(self.dimension, self.trees.inputs(), parameters, batch.rows())?;
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        let records = self.kept.of_rows(&self.trees, &forest, batch.rows(), self.threads);
-        let mut units = ChosenUnits::default();
-        units.add(&(0..batch.len() as u32).collect::<Vec<_>>(), batch.units());
+        let records = self.cache.for_rows(&self.trees, &forest, batch.rows(), self.threads);
+        let mut units = SelectedUnits::default();
+        units.append(&(0..batch.len() as u32).collect::<Vec<_>>(), batch.units());
         let (width, times) = (batch.label_width(), &self.times);
         let labels = |rows: &[u32]| {
             let label = |row: &u32| &batch.labels()[*row as usize * width..][..width];
             let labels: Vec<f32> = rows.iter().flat_map(label).copied().collect();
             match times {
-                Some(times) => (times.learned(forest.baseline(), &labels), 2),
+                Some(times) => (times.training_labels(forest.baseline(), &labels), 2),
                 None => (labels, width),
             }
         };
@@ -109,16 +111,16 @@ impl TreesTrainer {
 /// The sum of a round of training, by the method of these trees.
 fn sum_round(
     (trees, target, forest, weighting): (&Trees, &Target, &Forest<'_>, Weighting),
-    records: &Records,
-    units: &ChosenUnits,
+    records: &CachedRecords,
+    units: &SelectedUnits,
     labels: impl Fn(&[u32]) -> (Vec<f32>, usize) + Sync,
     threads: NonZeroUsize,
 ) -> ClippedSum {
-    match trees.way() {
-        Way::Histograms => {
+    match trees.sum_kind() {
+        SumKind::Histograms => {
             HistogramSum::new(trees, target, forest, weighting).sum(records, units, labels, threads)
         }
-        _ => Summing::new(trees, target, forest, weighting).sum(records, units, labels, threads),
+        _ => LeafSum::new(trees, target, forest, weighting).sum(records, units, labels, threads),
     }
 }
 
@@ -129,7 +131,7 @@ fn forest<'a>(
     parameters: &'a [f32],
 ) -> Result<Forest<'a>, TrainerError> {
     let wrong = || TrainerError::ParameterLength {
-        expected: trees.total(outputs),
+        expected: trees.parameter_count(outputs),
         found: parameters.len(),
     };
     Forest::new(trees, outputs, parameters).ok_or_else(wrong)
@@ -173,7 +175,7 @@ impl Trainer for TreesTrainer {
         }
     }
 
-    fn sums_tables(&self) -> bool {
+    fn supports_table_sums(&self) -> bool {
         true
     }
 
@@ -182,16 +184,16 @@ impl Trainer for TreesTrainer {
         &mut self,
         parameters: &[f32],
         (table, norm): (&Dataset, &Normalisation),
-        units: &ChosenUnits,
+        units: &SelectedUnits,
         clip_norm: f64,
     ) -> Result<Option<ClippedSum>, TrainerError> {
         let weighting = Weighting::Clip(ClipNorm::new(clip_norm)?);
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        let records = self.kept.of_table(&self.trees, &forest, table, self.threads);
+        let records = self.cache.for_table(&self.trees, &forest, table, self.threads);
         let (width, times) = (self.target.label_width(), &self.times);
         let labels = |rows: &[u32]| {
-            let labels = table.learned(rows, norm);
-            let learned = |times: &Times| times.learned(forest.baseline(), &labels);
+            let labels = table.training_targets(rows, norm);
+            let learned = |times: &SurvivalTimes| times.training_labels(forest.baseline(), &labels);
             (times.as_ref().map(learned).unwrap_or(labels), width)
         };
         let round = (&self.trees, &self.target, &forest, weighting);
@@ -202,12 +204,12 @@ impl Trainer for TreesTrainer {
     fn table_counts(
         &mut self,
         table: &Dataset,
-        units: &ChosenUnits,
+        units: &SelectedUnits,
         clip_norm: f64,
     ) -> Result<Option<Vec<f64>>, TrainerError> {
         let weighting = Weighting::Clip(ClipNorm::new(clip_norm)?);
         let counted = (self.outcomes, self.times.as_ref());
-        Ok(Some(counts::of_table(&self.trees, counted, table, units, weighting)))
+        Ok(Some(counts::sum_counts(&self.trees, counted, table, units, weighting)))
     }
 
     fn predict(
@@ -217,7 +219,7 @@ impl Trainer for TreesTrainer {
     ) -> Result<Vec<f32>, TrainerError> {
         check_call(self.dimension, self.trees.inputs(), parameters, features)?;
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        let records = self.kept.of_rows(&self.trees, &forest, features, self.threads);
+        let records = self.cache.for_rows(&self.trees, &forest, features, self.threads);
         let outputs = records.outputs.clone();
         Ok(self.to_predictions(&forest, outputs))
     }
@@ -229,7 +231,8 @@ impl Trainer for TreesTrainer {
         rows: &[u32],
     ) -> Result<Option<Vec<f32>>, TrainerError> {
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        let scores = self.kept.of_table(&self.trees, &forest, table, self.threads).outputs_of(rows);
+        let scores =
+            self.cache.for_table(&self.trees, &forest, table, self.threads).outputs_of(rows);
         Ok(Some(self.to_predictions(&forest, scores)))
     }
 
@@ -240,7 +243,7 @@ impl Trainer for TreesTrainer {
         rows: &[u32],
     ) -> Result<Option<Vec<f32>>, TrainerError> {
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        Ok(Some(self.kept.of_table(&self.trees, &forest, table, self.threads).outputs_of(rows)))
+        Ok(Some(self.cache.for_table(&self.trees, &forest, table, self.threads).outputs_of(rows)))
     }
 
     fn baseline_hazards(&self, parameters: &[f32]) -> Vec<f32> {
@@ -259,7 +262,7 @@ impl Trainer for TreesTrainer {
         };
         check_call(self.dimension, self.trees.inputs(), parameters, batch.rows())?;
         let forest = forest(&self.trees, self.outputs, parameters)?;
-        let records = self.kept.of_rows(&self.trees, &forest, batch.rows(), self.threads);
+        let records = self.cache.for_rows(&self.trees, &forest, batch.rows(), self.threads);
         let mut total = EventLosses::default();
         for record in records.outputs.iter().copied().zip(batch.labels().iter().copied()) {
             times.add_loss(forest.baseline(), record, &mut total);

@@ -8,7 +8,7 @@ pub(super) const BLOCK: usize = 1 << 12;
 
 /// The results of `compute` for consecutive ranges that cover `0..units`, in order; one result for no units. A single range is
 /// computed on the calling thread.
-pub(super) fn in_parts<T: Send>(
+pub(super) fn map_ranges<T: Send>(
     units: usize,
     threads: NonZeroUsize,
     compute: impl Fn(Range<usize>) -> T + Sync,

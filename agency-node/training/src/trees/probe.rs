@@ -9,7 +9,7 @@ use tributary_job::family::Trees;
 use tributary_job::family::trees::Forest;
 use tributary_job::spec::DataSpec;
 
-use super::codes::{Codes, Selection};
+use super::binned::{BinnedTable, Selection};
 use super::{TreesTrainer, forest};
 use crate::trainer::TrainerError;
 
@@ -47,7 +47,7 @@ impl<'a> ForestProbe<'a> {
     ) -> Result<Self, TrainerError> {
         let trainer = TreesTrainer::new(spec, data);
         let (forest, width) = (forest(spec, trainer.outputs, parameters)?, trainer.outputs);
-        let (codes, selection) = (Codes::of_table(spec, table), Selection::new(rows));
+        let (codes, selection) = (BinnedTable::from_table(spec, table), Selection::new(rows));
         let start: Vec<f64> = forest.start().iter().copied().map(f64::from).collect();
         let mut outputs = start.repeat(rows.len());
         let mut trees_by_column = vec![Vec::new(); spec.columns.len()];

@@ -67,7 +67,7 @@ fn grown(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) {
     for _ in 0..4 {
         let operation = job.plan().next(&state).unwrap();
         let mut sum = vec![0; operation.vector_len as usize];
-        if operation.operation.trains() {
+        if operation.operation.is_training() {
             let told =
                 trainer.clipped_gradient_sum(&state.parameters, &batch, operation.clip_norm());
             sum = told.unwrap().sum.iter().map(|v| (v * operation.scale()) as i64).collect();
@@ -122,7 +122,7 @@ fn a_round_sums_the_contrasts_of_all_gradients() {
     let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
     let sum = trainer.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum;
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
-    let contrasts = tributary_job::family::trees::Contrast::of(3);
+    let contrasts = tributary_job::family::trees::Contrast::for_depth(3);
     let mut expected = vec![0.0; 4 * contrasts.len()];
     for (row, label) in inputs.chunks(4).zip(&labels) {
         let cells =
@@ -179,7 +179,7 @@ fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
 }
 
 /// Returns the test job with a survival label.
-fn of_times() -> String {
+fn survival_job() -> String {
     let model = "family = \"trees\", depth = 3";
     let times = JOB.replace(model, &format!("{model}, intervals = [1, 2.5, 7]"));
     times.replace("negative = \"0\"", "negative = \"0\", duration = \"days\"")
@@ -196,11 +196,12 @@ fn times(labels: &[f32]) -> Vec<f32> {
 
 #[test]
 fn no_record_counts_more_in_the_first_round_than_is_planned() {
-    for text in [JOB.to_owned(), of_times(), of_amounts()] {
+    for text in [JOB.to_owned(), survival_job(), regression_job()] {
         let job = job(&text);
         let spec = &job.spec().data;
         let mut trainer = TreesTrainer::new(trees(&job), spec);
-        let planned = job.plan().of(tributary_job::Operation::Statistics).unwrap().clip_norm();
+        let planned =
+            job.plan().for_operation(tributary_job::Operation::Statistics).unwrap().clip_norm();
         for (x, k, y, days) in [
             ("0", "p", "1", "0"),
             ("10", "", "0", "99"),
@@ -209,8 +210,8 @@ fn no_record_counts_more_in_the_first_round_than_is_planned() {
         ] {
             let table = format!("x,k,y,days\n{x},{k},{y},{days}\n");
             let table = Dataset::read_csv(table.as_bytes(), spec).unwrap();
-            let mut units = ChosenUnits::default();
-            units.add(&[0], None);
+            let mut units = SelectedUnits::default();
+            units.append(&[0], None);
             let counted = trainer.table_counts(&table, &units, 1e3).unwrap().unwrap();
             let norm = counted.iter().map(|v| v * v).sum::<f64>().sqrt();
             assert!(norm > 1.0 && norm <= planned, "{text}: {norm} of {planned}");
@@ -219,13 +220,13 @@ fn no_record_counts_more_in_the_first_round_than_is_planned() {
 }
 
 /// Returns the test job with a numeric label.
-fn of_amounts() -> String {
+fn regression_job() -> String {
     JOB.replace("positive = \"1\", negative = \"0\"", "min = 0, max = 1")
 }
 
 #[test]
 fn hazards_are_learned_from_the_baseline_on() {
-    let text = of_times().replace("noise_multiplier = 3.0", "noise_multiplier = 0.01");
+    let text = survival_job().replace("noise_multiplier = 3.0", "noise_multiplier = 0.01");
     let text = text.replace("rounds = 6", "rounds = 60");
     for text in [text.clone(), without_noise(&text)] {
         let job = job(&text);
@@ -240,8 +241,8 @@ fn hazards_are_learned_from_the_baseline_on() {
         };
         let table = format!("x,k,y,days\n{}", (0..600).map(row).collect::<String>());
         let table = Dataset::read_csv(table.as_bytes(), spec).unwrap();
-        let mut units = ChosenUnits::default();
-        units.add(&(0..600).collect::<Vec<_>>(), None);
+        let mut units = SelectedUnits::default();
+        units.append(&(0..600).collect::<Vec<_>>(), None);
         let mut state = job.initial_state();
         let evaluate = |trainer: &mut TreesTrainer, parameters: &[f32]| {
             let rows: Vec<u32> = (0..600).collect();
@@ -251,7 +252,7 @@ fn hazards_are_learned_from_the_baseline_on() {
         let (mut before, norm) = (None, Normalisation::identity(0));
         while let Some(operation) = job.plan().next(&state) {
             let clip = operation.clip_norm();
-            let sum = match operation.operation.trains() {
+            let sum = match operation.operation.is_training() {
                 true => {
                     let sum = trainer.table_sum(&state.parameters, (&table, &norm), &units, clip);
                     sum.unwrap().unwrap().sum
@@ -278,7 +279,7 @@ fn without_noise(text: &str) -> String {
 /// The sensitivity bound relies on this: a unit's contribution is independent of other units and within the clip norm.
 #[test]
 fn one_unit_moves_the_sum_by_its_own_part_alone() {
-    let of_times = of_times();
+    let of_times = survival_job();
     for text in [JOB.to_owned(), without_noise(JOB), of_times.clone(), without_noise(&of_times)] {
         let (job, mut trainer, parameters) = grown(&text, 300);
         let norm = job.plan().main().clip_norm();
@@ -311,7 +312,7 @@ fn one_unit_moves_the_sum_by_its_own_part_alone() {
         }
         // A single record is never clipped, whatever its prediction.
         let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
-        assert_eq!(trainer.clipped_gradient_sum(&parameters, &batch, norm).unwrap().within, 300);
+        assert_eq!(trainer.clipped_gradient_sum(&parameters, &batch, norm).unwrap().unclipped, 300);
     }
 }
 
@@ -320,7 +321,9 @@ fn what_a_gap_is_explained_by_are_sides_of_the_last_splits() {
     let (job, mut trainer, parameters) = grown(JOB, 300);
     let (inputs, spec) = (rows(300).0, job.spec());
     let rows = Rows::new(&inputs, 4).unwrap();
-    let seen = crate::Explained::of(&spec.model, &spec.data).see(&parameters, rows).unwrap();
+    let seen = crate::ExplainableModel::new(&spec.model, &spec.data)
+        .compute_last_layer(&parameters, rows)
+        .unwrap();
     assert_eq!(seen.probabilities, trainer.predict(&parameters, rows).unwrap());
     assert_eq!(seen.width, 6 * 4 * 3);
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
@@ -356,8 +359,8 @@ fn the_first_round_counts_every_record_once_in_each_column() {
     std::fs::write(&path, text).unwrap();
     let table = Dataset::load_csv(&path, spec, &tributary_data::Assets::none()).unwrap();
     let mut trainer = TreesTrainer::new(trees(&job), spec);
-    let mut units = ChosenUnits::default();
-    units.add(&[0, 1, 2, 3], None);
+    let mut units = SelectedUnits::default();
+    units.append(&[0, 1, 2, 3], None);
     let counts = trainer.table_counts(&table, &units, 10.0).unwrap().unwrap();
     let (outcomes, rest) = counts.split_at(2);
     let (numbers, categories) = rest.split_at(tributary_job::family::trees::bins(0));
@@ -378,5 +381,5 @@ fn numbers_have_no_class() {
     };
     let features = vec![FeatureSpec::numeric("x", 0.0, 1.0, Transform::Identity)];
     let data = DataSpec::new(label, features);
-    assert_eq!(Outcomes::of(trees(&job(JOB)), &data), Outcomes::Number);
+    assert_eq!(Outcomes::from_data(trees(&job(JOB)), &data), Outcomes::Number);
 }

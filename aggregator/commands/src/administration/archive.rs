@@ -12,9 +12,9 @@ use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
 use tributary_process::println_hint;
 use tributary_store::Store;
-use tributary_value::calendar::DAY;
+use tributary_value::calendar::SECONDS_PER_DAY;
 
-use super::counted;
+use super::format_count;
 use crate::target::TargetArgs;
 
 #[derive(Debug, clap::Args)]
@@ -54,8 +54,8 @@ impl Archive {
         let (store, actor) = open(target).await?;
         let (mut archived, mut failed) = (BTreeSet::new(), 0);
         for id in self.select(&store).await? {
-            let job = job_names::job(&View::whole(&store), &id).await?;
-            if self.older_than.is_some() && archive::check(&job).is_err() {
+            let job = job_names::find_by_id(&View::whole(&store), &id).await?;
+            if self.older_than.is_some() && archive::check_archivable(&job).is_err() {
                 continue;
             }
             let mut successors = store.successors(&id).await?;
@@ -78,9 +78,12 @@ impl Archive {
         }
         store.close().await;
         if self.dry_run {
-            println!("{} would be archived; nothing was changed", counted(archived.len(), "job"));
+            println!(
+                "{} would be archived; nothing was changed",
+                format_count(archived.len(), "job")
+            );
         } else {
-            println!("{} archived", counted(archived.len(), "job"));
+            println!("{} archived", format_count(archived.len(), "job"));
             if !archived.is_empty() {
                 println_hint!(
                     "keep {} safe: new backups do not contain these jobs' evidence. `simulate verify FOLDER` checks a job",
@@ -88,7 +91,7 @@ impl Archive {
                 );
             }
         }
-        ensure!(failed == 0, "{} could not be archived", counted(failed, "job"));
+        ensure!(failed == 0, "{} could not be archived", format_count(failed, "job"));
         Ok(())
     }
 
@@ -96,10 +99,10 @@ impl Archive {
     async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
         let mut named = BTreeSet::new();
         for name in &self.jobs {
-            named.insert(job_names::named(&View::whole(store), name).await?.id.clone());
+            named.insert(job_names::resolve_job(&View::whole(store), name).await?.id.clone());
         }
-        let latest = self.older_than.map(|days| unix_now() - i64::from(days) * DAY);
-        let mut jobs = store.listed().await?;
+        let latest = self.older_than.map(|days| unix_now() - i64::from(days) * SECONDS_PER_DAY);
+        let mut jobs = store.list_jobs().await?;
         jobs.retain(|job| {
             named.contains(&job.id) || latest.is_some_and(|at| job.submitted_at <= at)
         });
@@ -113,7 +116,7 @@ impl Archive {
         actor: &Actor,
     ) -> anyhow::Result<()> {
         if self.dry_run {
-            archive::check(job)?;
+            archive::check_archivable(job)?;
             println!("{}", job.id);
             return Ok(());
         }
@@ -127,7 +130,7 @@ impl Archive {
 impl Unarchive {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         let (store, actor) = open(target).await?;
-        let job = job_names::named(&View::whole(&store), &self.job).await?;
+        let job = job_names::resolve_job(&View::whole(&store), &self.job).await?;
         archive::unarchive(&store, &job, self.from.as_deref(), &actor).await?;
         store.close().await;
         println!("job {} is restored from the archive", job.id);
@@ -136,8 +139,9 @@ impl Unarchive {
 }
 
 async fn open(target: &TargetArgs) -> anyhow::Result<(Store, Actor)> {
-    let dir: DataDir =
-        target.here()?.context("this command runs on the aggregator's machine: give --data-dir")?;
+    let dir: DataDir = target
+        .local_data_dir()?
+        .context("this command runs on the aggregator's machine: give --data-dir")?;
     let store = dir.store().await?;
     store.check_objects().await?;
     Ok((store, Actor::local(&dir)?))

@@ -7,10 +7,10 @@ use clap::Subcommand;
 use tributary_control_plane::audit;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::backup::branches::Branches;
-use tributary_daemon::own_record::{OwnRecord, RecordCheck};
+use tributary_daemon::audit_check::{AuditLogCheck, LocalAuditLog};
 use tributary_secagg::VerifyingKey;
 
-use crate::Dir;
+use crate::DataDirArg;
 
 /// Export or verify the aggregator's audit log. Rounds are logged in each job's evidence instead.
 #[derive(Debug, Subcommand)]
@@ -18,7 +18,7 @@ pub enum Audit {
     /// Print the hash-chained audit log as JSON lines.
     Export {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
     },
     /// Verify the hash chain and signatures of the audit log, or of an export of it.
     Verify {
@@ -52,29 +52,29 @@ impl Audit {
         match self {
             Self::Export { dir } => {
                 let store = dir.open()?.store().await?;
-                store.own_record().await?.iter().for_each(|line| println!("{line}"));
+                store.audit_log().await?.iter().for_each(|line| println!("{line}"));
                 Ok(())
             }
             Self::Verify { data_dir, file, key, head, accept_restores } => {
-                let own = match &data_dir {
+                let stored_log = match &data_dir {
                     Some(dir) => {
                         let dir = DataDir::open(dir)?;
-                        let lines = dir.store().await?.own_record().await?;
-                        Some(OwnRecord { key: dir.identity()?.verifying_key(), lines })
+                        let lines = dir.store().await?.audit_log().await?;
+                        Some(LocalAuditLog { key: dir.identity()?.verifying_key(), lines })
                     }
                     None => None,
                 };
-                let mut check = RecordCheck { file, key, head };
-                let own = match branches(&check, own.as_ref()) {
+                let mut check = AuditLogCheck { file, key, head };
+                let stored_log = match split_restored_branches(&check, stored_log.as_ref()) {
                     Some((key, branches)) => {
                         report_lost(&branches, accept_restores)?;
                         check.file = None;
-                        Some(OwnRecord { key, lines: branches.current })
+                        Some(LocalAuditLog { key, lines: branches.current })
                     }
-                    None => own,
+                    None => stored_log,
                 };
-                check.run(own, ("the audit log", "aggregator"), |lines, key, kept| {
-                    Ok((audit::check(lines, key, kept)?, String::new()))
+                check.run(stored_log, ("the audit log", "aggregator"), |lines, key, known_head| {
+                    Ok((audit::verify_log(lines, key, known_head)?, String::new()))
                 })
             }
         }
@@ -83,21 +83,26 @@ impl Audit {
 
 /// Splits the file, followed by the stored audit log, into branches if backup restores explain why the file is not a
 /// prefix of that log. Otherwise returns `None`, and the ordinary check reports any problem.
-fn branches(check: &RecordCheck, own: Option<&OwnRecord>) -> Option<(VerifyingKey, Branches)> {
+fn split_restored_branches(
+    check: &AuditLogCheck,
+    stored_log: Option<&LocalAuditLog>,
+) -> Option<(VerifyingKey, Branches)> {
     let key = match &check.key {
         Some(hex) => VerifyingKey::from_hex(hex).ok()?,
-        None => own?.key,
+        None => stored_log?.key,
     };
     let text = std::fs::read_to_string(check.file.as_ref()?).ok()?;
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    let is_chain = audit::check(&lines, &key, None).is_ok();
-    if is_chain && own.is_none_or(|own| own.lines.starts_with(&lines)) {
+    let is_chain = audit::verify_log(&lines, &key, None).is_ok();
+    if is_chain && stored_log.is_none_or(|stored_log| stored_log.lines.starts_with(&lines)) {
         return None;
     }
-    lines.extend(own.into_iter().flat_map(|own| own.lines.iter().cloned()));
+    lines.extend(stored_log.into_iter().flat_map(|stored_log| stored_log.lines.iter().cloned()));
     let branches = Branches::split(&lines, &key)?;
     // Restores do not explain a stored log that was truncated in another way.
-    own.is_none_or(|own| own.lines == branches.current).then_some((key, branches))
+    stored_log
+        .is_none_or(|stored_log| stored_log.lines == branches.current)
+        .then_some((key, branches))
 }
 
 fn report_lost(branches: &Branches, is_accepted: bool) -> anyhow::Result<()> {

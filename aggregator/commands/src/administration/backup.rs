@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Subcommand;
-use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::backup::{self, BackupFile};
 use tributary_control_plane::identity::authorities::Authorities;
@@ -15,8 +15,8 @@ use tributary_process::shell::quoted;
 use tributary_process::{eprintln_hint, println_hint};
 use tributary_store::{BackupIndex, JobState};
 
-use super::counted;
-use crate::Dir;
+use super::format_count;
+use crate::DataDirArg;
 
 /// Copy the state while the service runs, or restore a copy.
 #[derive(Debug, Subcommand)]
@@ -25,7 +25,7 @@ pub enum Backup {
     /// service may run meanwhile.
     Create {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The file to create; only its owner can read it.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
@@ -47,7 +47,7 @@ pub enum Backup {
         /// The backup. The bases of an incremental one are looked for in its folder.
         file: PathBuf,
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Folder with `ca-key.pem`, `signing-key.hex` and, where they exist, `release-key.pem` and `ca-next-key.pem`.
         /// Required if the keys are neither in the backup nor in the data directory.
         #[arg(long, value_name = "DIR")]
@@ -83,16 +83,20 @@ async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> a
             "without ca-key.pem and signing-key.hex: keep a copy of them in your secret store, and copy ca-key.pem \
              again whenever the certificate authority is rotated. Add release-key.pem once a release has been signed"
         );
-        if backup::is_of_rotation(&made.contents) {
-            println!("the certificate authority is being rotated: a restore also needs ca-next-key.pem");
+        if backup::was_made_during_rotation(&made.contents) {
+            println!(
+                "the certificate authority is being rotated: a restore also needs ca-next-key.pem"
+            );
         }
     }
     warn_of_incomplete_jobs(&made.index);
     let incomplete = made.index.incomplete_jobs().map(|(job, _)| job.to_owned()).collect();
     let store = dir.store().await?;
-    let noted = Actor::local(dir)?.note(&store, Act::BackupMade { keys, base, incomplete }).await;
+    let recorded = Actor::local(dir)?
+        .log_event(&store, AuditEvent::BackupMade { keys, base, incomplete })
+        .await;
     store.close().await;
-    noted.context("the backup is complete, but the audit log has no entry for it")
+    recorded.context("the backup is complete, but the audit log has no entry for it")
 }
 
 fn verify(file: &Path) -> anyhow::Result<()> {
@@ -119,7 +123,7 @@ fn verify(file: &Path) -> anyhow::Result<()> {
 
 fn warn_of_incomplete_jobs(index: &BackupIndex) {
     for (job, count) in index.incomplete_jobs() {
-        let objects = counted(count, "lost object");
+        let objects = format_count(count, "lost object");
         eprintln_hint!(
             "warning: the backup lacks {objects} of job {job}; run `aggregator store check`. \
              Keep the earlier backups: they may have the only copies"
@@ -127,17 +131,17 @@ fn warn_of_incomplete_jobs(index: &BackupIndex) {
     }
 }
 
-async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Result<()> {
-    let dir = DataDir::at(&dir.data_dir);
+async fn restore(file: &Path, dir: &DataDirArg, keys: Option<PathBuf>) -> anyhow::Result<()> {
+    let dir = DataDir::new_unchecked(&dir.data_dir);
     let contents = backup::restore(file, &dir, keys.as_deref()).await?;
     // Check that everything that `serve` needs can be loaded.
     dir.config()?;
     dir.identity()?;
     let authorities = Authorities::load(&dir)?;
-    backup::pass_on(&dir).await?;
+    backup::move_to_database_server(&dir).await?;
     let store = dir.store().await?;
-    let event = Act::BackupRestored { made_at: contents.made_at };
-    Actor::local(&dir)?.note(&store, event).await?;
+    let event = AuditEvent::BackupRestored { made_at: contents.made_at };
+    Actor::local(&dir)?.log_event(&store, event).await?;
     let agencies = store.agencies().await?;
     let (jobs, lost) = (store.jobs().await?, store.lost_objects().await?);
     store.close().await;
@@ -148,7 +152,7 @@ async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Resul
         contents.date(),
         agencies.len(),
         if agencies.len() == 1 { "agency" } else { "agencies" },
-        counted(jobs.len(), "job")
+        format_count(jobs.len(), "job")
     );
     println!("  members enrolled since then need a new token; repeat any later revocations");
     println_hint!(
@@ -157,9 +161,9 @@ async fn restore(file: &Path, dir: &Dir, keys: Option<PathBuf>) -> anyhow::Resul
     if authorities.next().is_some() {
         println_hint!("  the certificate authority is being rotated: see `aggregator ca status`");
     }
-    super::store::lost_lines(&lost).for_each(|line| println_hint!("  {line}"));
+    super::store::describe_lost_objects(&lost).for_each(|line| println_hint!("  {line}"));
     for job in jobs.iter().filter(|job| job.state == JobState::Training) {
-        let status = JobStatus::of(&StoredJob::new(job.clone()));
+        let status = JobStatus::from_job(&StoredJob::new(job.clone()));
         println!(
             "  {} was at round {} of {}: it resumes unless its agencies are at a later round. In that case it waits, \
              and keeps its slot at those agencies, until you restore a newer backup or cancel it",

@@ -4,16 +4,16 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
-use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::identity::authorities::{self, Authorities};
 use tributary_control_plane::unix_now;
 use tributary_process::println_hint;
 use tributary_store::{Certificate, Store};
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::control::{Revoke, Serial};
 
-use crate::Dir;
+use crate::DataDirArg;
 use crate::members::node::revoke;
 use crate::target::TargetArgs;
 
@@ -23,7 +23,7 @@ pub enum CertificateCommand {
     /// List the certificates that have not expired, newest first.
     List {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Include certificates that have expired.
         #[arg(long)]
         all: bool,
@@ -44,12 +44,12 @@ pub enum Ca {
     /// Show the authorities, and which members do not trust or use the newest yet.
     Status {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
     },
     /// Create the authority that is to replace the present one. Both are trusted until `retire`.
     Rotate {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Name of the authority, shown in certificates.
         #[arg(long, default_value = "tributary")]
         name: String,
@@ -57,7 +57,7 @@ pub enum Ca {
     /// Trust the newest authority alone, and delete the old one's key.
     Retire {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Retire the old authority even if some agencies do not trust the new one yet. They will need a new token. Use
         /// this if the old key may have leaked.
         #[arg(long)]
@@ -73,7 +73,7 @@ impl CertificateCommand {
                 let now = unix_now();
                 for c in store.certificates().await? {
                     if all || c.certificate.ends_at >= now {
-                        println!("{}", line(&c, now));
+                        println!("{}", format_certificate(&c, now));
                     }
                 }
                 Ok(())
@@ -88,7 +88,7 @@ impl CertificateCommand {
     }
 }
 
-fn line(c: &Certificate, now: i64) -> String {
+fn format_certificate(c: &Certificate, now: i64) -> String {
     let state = match c.revoked_at {
         Some(_) => "revoked",
         None if c.certificate.ends_at < now => "ended",
@@ -98,7 +98,7 @@ fn line(c: &Certificate, now: i64) -> String {
     let from =
         certificate.renewed_from.as_ref().map_or(String::new(), |s| format!("  renewed from {s}"));
     let issuer = certificate.issuer.get(..16).unwrap_or(&certificate.issuer);
-    let until = utc(certificate.ends_at);
+    let until = format_utc(certificate.ends_at);
     format!(
         "{:<40} {state:<8} {:<24} until {until}  by {issuer}{from}",
         certificate.serial, certificate.member
@@ -112,8 +112,8 @@ impl Ca {
             Self::Rotate { dir, name } => {
                 let dir = dir.open()?;
                 let next = authorities::rotate(&dir, &name, SystemTime::now())?;
-                let event = Act::AuthorityRotated { authority: next.to_string() };
-                Actor::local(&dir)?.note(&dir.store().await?, event).await?;
+                let event = AuditEvent::AuthorityRotated { authority: next.to_string() };
+                Actor::local(&dir)?.log_event(&dir.store().await?, event).await?;
                 println!("authority {next} issues certificates from now on; both are trusted");
                 println!(
                     "keep a copy of ca-next-key.pem with your secrets: backups without keys need it from now on"
@@ -125,11 +125,11 @@ impl Ca {
                 let dir = dir.open()?;
                 let store = dir.store().await?;
                 let loaded = Authorities::load(&dir)?;
-                let behind = match loaded.next() {
-                    Some(next) => behind(&store, &next.fingerprint().to_string()).await?,
+                let unready = match loaded.next() {
+                    Some(next) => unready_members(&store, &next.fingerprint().to_string()).await?,
                     None => Vec::new(),
                 };
-                let agencies: Vec<&str> = behind
+                let agencies: Vec<&str> = unready
                     .iter()
                     .filter(|(member, _)| !member.contains('/'))
                     .map(|(member, _)| member.as_str())
@@ -143,13 +143,13 @@ impl Ca {
                     );
                 }
                 let now = authorities::retire(&dir)?;
-                let event = Act::AuthorityRetired { authority: now.to_string() };
-                Actor::local(&dir)?.note(&store, event).await?;
+                let event = AuditEvent::AuthorityRetired { authority: now.to_string() };
+                Actor::local(&dir)?.log_event(&store, event).await?;
                 println!("authority {now} is the only one from now on");
-                let out = behind.iter().filter(|(_, why)| why.locks_out());
-                let out: Vec<_> = out.map(|(member, _)| member.as_str()).collect();
-                if !out.is_empty() {
-                    println!("these members need a new token: {}", out.join(", "));
+                let locked_out = unready.iter().filter(|(_, why)| why.locks_out());
+                let locked_out: Vec<_> = locked_out.map(|(member, _)| member.as_str()).collect();
+                if !locked_out.is_empty() {
+                    println!("these members need a new token: {}", locked_out.join(", "));
                 }
                 Ok(())
             }
@@ -168,12 +168,16 @@ async fn status(dir: &DataDir) -> anyhow::Result<()> {
         println_hint!("no rotation is in progress; `aggregator ca rotate` starts one");
         return Ok(());
     };
-    println!("next authority {}, until {}; it issues new certificates", next.fingerprint(), end(next));
-    let behind = behind(&dir.store().await?, &next.fingerprint().to_string()).await?;
-    for (member, why) in &behind {
+    println!(
+        "next authority {}, until {}; it issues new certificates",
+        next.fingerprint(),
+        end(next)
+    );
+    let unready = unready_members(&dir.store().await?, &next.fingerprint().to_string()).await?;
+    for (member, why) in &unready {
         println!("not ready: {member}: {why}");
     }
-    if behind.iter().all(|(member, _)| member.contains('/')) {
+    if unready.iter().all(|(member, _)| member.contains('/')) {
         println_hint!("every agency is ready; `aggregator ca retire` ends the rotation");
     }
     Ok(())
@@ -181,29 +185,29 @@ async fn status(dir: &DataDir) -> anyhow::Result<()> {
 
 /// The prerequisite that a member lacks for working with the newest authority alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lack {
+enum MissingPrerequisite {
     Certificate,
     NewCertificate,
     /// The member received the new authority together with a certificate from it, but has not confirmed this yet.
-    Word,
+    Confirmation,
     /// The member has not confirmed the new authority, and did not receive it with a certificate, because its
     /// certificates come from the agency's own authority.
     Authority,
 }
 
-impl Lack {
+impl MissingPrerequisite {
     /// Whether the member can no longer connect once the old authority is retired.
     fn locks_out(self) -> bool {
-        self != Self::Word
+        self != Self::Confirmation
     }
 }
 
-impl std::fmt::Display for Lack {
+impl std::fmt::Display for MissingPrerequisite {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Certificate => "it has no valid certificate",
             Self::NewCertificate => "its certificate is from the old authority",
-            Self::Word | Self::Authority => {
+            Self::Confirmation | Self::Authority => {
                 "it has not confirmed yet that it trusts the newest authority"
             }
         })
@@ -211,8 +215,12 @@ impl std::fmt::Display for Lack {
 }
 
 /// Returns the members that are not known to be ready for the authority `next` alone, each with the reason.
-async fn behind(store: &Store, next: &str) -> anyhow::Result<Vec<(String, Lack)>> {
-    let (certificates, trusting) = (store.certificates().await?, store.trusting().await?);
+async fn unready_members(
+    store: &Store,
+    next: &str,
+) -> anyhow::Result<Vec<(String, MissingPrerequisite)>> {
+    let (certificates, trusting) =
+        (store.certificates().await?, store.trusted_authorities().await?);
     let now = unix_now();
     let mut members: Vec<String> = Vec::new();
     let agencies = store.agencies().await?;
@@ -227,14 +235,16 @@ async fn behind(store: &Store, next: &str) -> anyhow::Result<Vec<(String, Lack)>
             c.certificate.member == member && c.revoked_at.is_none() && c.certificate.ends_at >= now
         };
         let newest = certificates.iter().find(valid).map(|c| c.certificate.issuer.as_str());
-        let knows = trusting
+        let trusts_next = trusting
             .iter()
             .any(|t| t.member == member && t.authorities.split(' ').any(|a| a == next));
         let why = match newest {
-            None => Lack::Certificate,
-            Some("foreign") if !knows => Lack::Authority,
-            Some(issuer) if issuer != next && issuer != "foreign" => Lack::NewCertificate,
-            Some(_) if !knows => Lack::Word,
+            None => MissingPrerequisite::Certificate,
+            Some("foreign") if !trusts_next => MissingPrerequisite::Authority,
+            Some(issuer) if issuer != next && issuer != "foreign" => {
+                MissingPrerequisite::NewCertificate
+            }
+            Some(_) if !trusts_next => MissingPrerequisite::Confirmation,
             Some(_) => return None,
         };
         Some((member, why))

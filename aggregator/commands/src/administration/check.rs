@@ -9,12 +9,12 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use tributary_control_plane::config::{Config, SharedSettings};
 use tributary_control_plane::data_dir::running;
-use tributary_control_plane::data_dir::{DataDir, portal_tls, unwritable};
+use tributary_control_plane::data_dir::{DataDir, portal_tls, probe_write_error};
 use tributary_control_plane::identity::sign_in::SignIn;
 use tributary_control_plane::models::signed_release;
 use tributary_control_plane::notices;
-use tributary_daemon::data_dir::file_modes::{self, FoundFile};
-use tributary_daemon::follow;
+use tributary_daemon::data_dir::file_modes::{self, FilePermissions};
+use tributary_daemon::notifications;
 use tributary_store::Store;
 
 /// Checks a data directory; returns warnings. Nothing is changed, and no database is migrated.
@@ -24,7 +24,7 @@ use tributary_store::Store;
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let mut warnings = check_machine(dir, config)?;
     // Only a warning, because the service starts even if the identity provider is unreachable.
-    if let Some(Err(why)) = SignIn::of(config, dir.path())?.map(|own| own.try_provider()) {
+    if let Some(Err(why)) = SignIn::from_config(config, dir.path())?.map(|own| own.try_provider()) {
         warnings.push(format!("sign-in through [sign_in] is unavailable: {why}"));
     }
     Ok(warnings)
@@ -38,7 +38,7 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
         "{} is missing: restore it, or the newest backup with `aggregator backup restore`",
         database.display()
     );
-    if let Some(why) = unwritable(dir.path()) {
+    if let Some(why) = probe_write_error(dir.path()) {
         bail!("{} must be writable by the service: {why}", dir.path().display());
     }
     if is_file {
@@ -48,16 +48,16 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
     if let Some(portal) = &config.portal {
         portal_tls(dir, portal)?;
     }
-    let mut warnings = modes(dir)?;
+    let mut warnings = check_file_permissions(dir)?;
     let key = config.portal.as_ref().and_then(|portal| portal.key.as_ref());
-    warnings.extend(key.and_then(|key| file_modes::exposed_key(&dir.path().join(key))));
-    warnings.extend(follow::check(&notices::targets(dir, config)?));
+    warnings.extend(key.and_then(|key| file_modes::exposed_key_warning(&dir.path().join(key))));
+    warnings.extend(notifications::check(&notices::targets(dir, config)?));
     let mail_problem = notices::mailer(dir, config)?.and_then(|mailer| mailer.check().err());
     warnings.extend(mail_problem.map(|problem| format!("[mail]: {problem}")));
     if let Err(error) = signed_release::key::fingerprint(dir) {
         warnings.push(format!("no signed release can be made: {error:#}"));
     }
-    match running::service(dir)? {
+    match running::find_service(dir)? {
         Some(service) if service.listen != config.listen => warnings.push(format!(
             "the running service listens on {}: restart it for `listen` = {}",
             service.listen, config.listen
@@ -75,7 +75,8 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
                 ),
             ];
             for (key, address) in addresses {
-                warnings.extend(address.map(|address| port(key, address)).transpose()?.flatten());
+                warnings
+                    .extend(address.map(|address| check_port(key, address)).transpose()?.flatten());
             }
         }
     }
@@ -87,12 +88,13 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
 ///
 /// # Errors
 /// If either store is unusable or the settings conflict.
-pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
+pub async fn check_stores(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let objects = config.store.object_store(dir.path())?;
     let mut warnings = Vec::new();
     if let Some(server) = config.store.server(dir.path())? {
         let key = dir.identity()?.verifying_key().0;
-        let (warning, processes) = Store::look_with_objects(&server, &key, objects.clone()).await?;
+        let (warning, processes) =
+            Store::check_server_and_objects(&server, &key, objects.clone()).await?;
         warnings.extend(warning);
         if let Some(cluster) = &config.cluster {
             let shared = SharedSettings::new(config, dir.path())?;
@@ -101,7 +103,7 @@ pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Strin
             }
         }
     } else if is_writable(dir) {
-        warnings.extend(Store::look_at_file(&dir.database(), objects.clone()).await?);
+        warnings.extend(Store::check_file_objects(&dir.database(), objects.clone()).await?);
     }
     if let Some(objects) = objects {
         objects.probe().await?;
@@ -118,16 +120,17 @@ pub async fn servers(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Strin
 
 /// Whether the database file can be opened. [`check`] reports the cause if it cannot.
 fn is_writable(dir: &DataDir) -> bool {
-    unwritable(dir.path()).is_none() && OpenOptions::new().write(true).open(dir.database()).is_ok()
+    probe_write_error(dir.path()).is_none()
+        && OpenOptions::new().write(true).open(dir.database()).is_ok()
 }
 
 /// Whether another program is listening on `address`.
-pub fn is_taken(address: SocketAddr) -> bool {
+pub fn is_address_in_use(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
 /// Tests that the service could bind `address`. Returns a warning if this user may not try.
-fn port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
+fn check_port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(None),
         // The service may have privileges that this command lacks.
@@ -144,9 +147,11 @@ fn port(key: &str, address: SocketAddr) -> anyhow::Result<Option<String>> {
 
 /// Returns warnings about world-writable files and files whose owner differs from the directory's. The service cannot
 /// write files that a command created as root.
-fn modes(dir: &DataDir) -> anyhow::Result<Vec<String>> {
+fn check_file_permissions(dir: &DataDir) -> anyhow::Result<Vec<String>> {
     let mut warnings = Vec::new();
-    for FoundFile { path, mode, user, owner } in file_modes::files(dir.path(), &[])? {
+    for FilePermissions { path, mode, user, directory_owner: owner } in
+        file_modes::list_permissions(dir.path(), &[])?
+    {
         let shown = path.display();
         if mode & 0o002 != 0 {
             warnings.push(format!("{shown} is world-writable: chmod o-w"));
@@ -168,7 +173,7 @@ mod tests {
     /// A directory with an empty database, and a configuration for a port.
     fn directory(port: u16) -> (tempfile::TempDir, DataDir, Config) {
         let folder = tempfile::tempdir().unwrap();
-        let dir = DataDir::at(folder.path());
+        let dir = DataDir::new_unchecked(folder.path());
         std::fs::write(dir.database(), "").unwrap();
         let text = format!("listen = \"127.0.0.1:{port}\"\nhosts = [\"127.0.0.1\"]\n");
         (folder, dir, Config::parse(&text).unwrap())
@@ -178,10 +183,10 @@ mod tests {
     async fn a_port_of_somebody_else_is_an_error_and_ones_own_is_none() {
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let (_folder, dir, config) = directory(other.local_addr().unwrap().port());
-        assert!(is_taken(config.listen));
+        assert!(is_address_in_use(config.listen));
         let error = check(&dir, &config).unwrap_err().to_string();
         assert!(error.contains("listen") && error.contains("the other program"), "{error}");
-        let _running = running::Running::begin(&dir, config.listen).unwrap();
+        let _running = running::ServiceLock::acquire(&dir, config.listen).unwrap();
         assert_eq!(check(&dir, &config).unwrap(), [""; 0]);
     }
 

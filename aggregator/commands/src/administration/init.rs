@@ -48,7 +48,9 @@ pub struct Init {
 
 impl Init {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let Some(file) = &self.settings else { return self.create(&self.first_settings()?).await };
+        let Some(file) = &self.settings else {
+            return self.create(&self.initial_settings()?).await;
+        };
         let text = tributary_files::read_text(file)? + &self.cluster_section()?;
         let config = Config::parse(&text)
             .map_err(anyhow::Error::msg)
@@ -60,7 +62,7 @@ impl Init {
         );
         let dir = match (DataDir::open(&self.data_dir), keys) {
             (Err(_), None) => return self.create(&text).await,
-            (Err(_), Some(keys)) => return self.join(&text, &keys),
+            (Err(_), Some(keys)) => return self.join_cluster(&text, &keys),
             (Ok(dir), Some(keys)) if !keys.belongs_to(&dir)? => {
                 bail!(
                     "{} has the keys of another federation; nothing was changed",
@@ -82,7 +84,7 @@ impl Init {
     }
 
     /// Creates the data directory of an additional cluster process, without touching the shared state.
-    fn join(&self, text: &str, keys: &KeyBundle) -> anyhow::Result<()> {
+    fn join_cluster(&self, text: &str, keys: &KeyBundle) -> anyhow::Result<()> {
         let dir = DataDir::create(&self.data_dir)?;
         keys.install(&dir)?;
         tributary_files::save(&dir.config_file(), text.as_bytes(), false)?;
@@ -92,7 +94,7 @@ impl Init {
     }
 
     /// Generates `aggregator.toml` from the command-line options.
-    fn first_settings(&self) -> anyhow::Result<String> {
+    fn initial_settings(&self) -> anyhow::Result<String> {
         let mut hosts = self.hosts.clone();
         let ip = self.listen.ip();
         if !ip.is_unspecified() && !hosts.contains(&ip.to_string()) {
@@ -100,8 +102,7 @@ impl Init {
         }
         let given = format!("listen = \"{}\"\nhosts = {}", self.listen, toml::Value::from(hosts));
         let config = Config::parse(&given).map_err(anyhow::Error::msg);
-        let config =
-            config.context("use --host to specify the host name that nodes connect to")?;
+        let config = config.context("use --host to specify the host name that nodes connect to")?;
         // Write the defaults too, so that operators see the available settings.
         Ok(toml::to_string(&config)?)
     }

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use clap::Subcommand;
-use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::key_bundle::KeyBundle;
 
-use crate::Dir;
+use crate::DataDirArg;
 
 /// Export the keys for further processes of a cluster.
 #[derive(Debug, Subcommand)]
@@ -16,7 +16,7 @@ pub enum KeysCommand {
     /// Write all secret keys as one document, for `init --keys`. Its holder can act as the aggregator.
     Export {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The file to create, which only its owner can read; else standard output, unless that is a terminal.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
@@ -33,7 +33,7 @@ impl KeysCommand {
         let dir = dir.open()?;
         let document = KeyBundle::from_dir(&dir)?.to_json()?;
         // Log the export first, so that none can be missing from the audit log.
-        Actor::local(&dir)?.note(&dir.store().await?, Act::KeysExported).await?;
+        Actor::local(&dir)?.log_event(&dir.store().await?, AuditEvent::KeysExported).await?;
         let Some(out) = out else { return Ok(std::io::stdout().write_all(document.as_bytes())?) };
         let file = tributary_files::create_new(&out, 0o600);
         let written = file.and_then(|mut file| file.write_all(document.as_bytes()));

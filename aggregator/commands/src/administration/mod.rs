@@ -13,6 +13,6 @@ pub(crate) mod status;
 pub(crate) mod store;
 
 /// Formats a count with its noun, whose plural ends in "s": `1 job`, `2 jobs`.
-fn counted(count: usize, noun: &str) -> String {
+fn format_count(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

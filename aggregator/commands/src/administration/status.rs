@@ -7,39 +7,40 @@ use serde_json::json;
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running::{self, Service, cluster_warnings};
-use tributary_control_plane::jobs::status::{JobStatus, stays_away};
-use tributary_control_plane::jobs::{arrange, job_list};
+use tributary_control_plane::jobs::status::{JobStatus, describe_stale_ledger};
+use tributary_control_plane::jobs::{job_list, queue};
 use tributary_control_plane::models::signed_release;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
 use tributary_daemon::data_dir::disk::{self, DiskCause};
-use tributary_render::{Section, Table, in_lines};
+use tributary_render::{Section, Table, format_sections};
 use tributary_store::{
-    Agency, Certificate, Connected, FailureCause, JobState, LostObject, Outage, Process, Store,
+    Agency, Certificate, ConnectedAgency, FailureCause, JobState, LostObject, Outage, Process,
+    Store,
 };
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use crate::administration::{check, store};
 
 /// Maximum number of finished jobs in the text output. The newest are shown.
-const OVER: usize = 10;
+const MAX_FINISHED_JOBS: usize = 10;
 
 /// The data that the command displays.
 struct Overview {
     config: Config,
     /// The locations of the database and of the object store.
-    kept: (String, Option<String>),
+    store_locations: (String, Option<String>),
     service: Option<Service>,
     /// All local and remote processes that use the database server, each with its jobs.
     processes: Vec<(Process, Vec<String>)>,
     agencies: Vec<Agency>,
     /// Members that cannot connect with any certificate that is known here.
-    shut_out: BTreeSet<String>,
+    locked_out_members: BTreeSet<String>,
     /// Agencies whose nodes refuse to connect until the agency intervenes, with the time at which that began.
-    away: BTreeMap<String, i64>,
+    refusing_since: BTreeMap<String, i64>,
     /// The connected agencies. Empty if no service is running.
-    connected: Vec<Connected>,
+    connected: Vec<ConnectedAgency>,
     /// Why the state cannot be written, and what to do.
     problem: Option<String>,
     /// Storage outages that the running processes report.
@@ -53,7 +54,7 @@ struct Overview {
 
 /// Prints the status, then fails if the service is not running or cannot write its state.
 pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
-    let service = running::service(dir)?;
+    let service = running::find_service(dir)?;
     let store = dir.store().await?;
     let (jobs, omitted) = jobs(&View::whole(&store), json).await?;
     let processes = processes(&store).await?;
@@ -61,25 +62,26 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let connected = if is_served { store.connected().await? } else { Vec::new() };
     let config = dir.config()?;
     let agencies = store.agencies().await?;
-    let shut_out = shut_out(&store.certificates().await?, unix_now());
+    let shut_out = locked_out_members(&store.certificates().await?, unix_now());
     // The user who runs this command may have fewer permissions than the service.
-    let problem = disk::problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
+    let problem =
+        disk::find_write_problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
     let outages = if is_served { store.outages().await? } else { Vec::new() };
     let problem = match problem {
         Some(problem) => Some(problem.to_string()),
         None if is_served => store_problem(&store, &outages).await,
         None => None,
     };
-    let away = store.away().await?;
-    let kept = (store.name(), store.objects_place());
+    let away = store.outdated_ledgers().await?;
+    let store_locations = (store.name(), store.objects_location());
     let overview = Overview {
         config,
-        kept,
+        store_locations,
         service,
         processes,
         agencies,
-        shut_out,
-        away,
+        locked_out_members: shut_out,
+        refusing_since: away,
         connected,
         problem,
         outages,
@@ -95,7 +97,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         let release_key =
             release_key.unwrap_or_else(|error| Some(format!("not usable: {error:#}")));
         let sections = overview.sections(&key.to_string(), release_key.as_deref());
-        print!("{}", tributary_process::hints::spell(&in_lines(&sections)));
+        print!("{}", tributary_process::hints::spell(&format_sections(&sections)));
     }
     if is_served {
         return match overview.problem {
@@ -106,7 +108,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         };
     }
     let listen = overview.config.listen;
-    let port = if check::is_taken(listen) {
+    let port = if check::is_address_in_use(listen) {
         format!(", and another program uses {listen}")
     } else {
         String::new()
@@ -138,18 +140,19 @@ pub(super) async fn store_problem(store: &Store, outages: &[Outage]) -> Option<S
 /// jobs are omitted.
 async fn jobs(view: &View, all: bool) -> anyhow::Result<(Vec<JobStatus>, usize)> {
     if all {
-        let mut jobs = arrange::statuses(view).await?;
+        let mut jobs = queue::statuses(view).await?;
         jobs.retain(|job| !job.retired);
         return Ok((jobs, 0));
     }
-    let listed = job_list::listed(view).await?;
-    let (over, open): (Vec<_>, Vec<_>) = listed
+    let listed = job_list::list_jobs(view).await?;
+    let (finished, open): (Vec<_>, Vec<_>) = listed
         .iter()
         .filter(|job| !job.retired)
         .partition(|job| matches!(job.state, JobState::Done | JobState::Failed));
-    let shown: Vec<_> = open.iter().chain(over.iter().take(OVER)).rev().copied().collect();
+    let shown: Vec<_> =
+        open.iter().chain(finished.iter().take(MAX_FINISHED_JOBS)).rev().copied().collect();
     let jobs = job_list::with_statuses(view, &shown).await?.into_iter().map(|(status, _)| status);
-    Ok((jobs.collect(), over.len().saturating_sub(OVER)))
+    Ok((jobs.collect(), finished.len().saturating_sub(MAX_FINISHED_JOBS)))
 }
 
 /// Loads the processes that use the database server, each with its jobs.
@@ -177,12 +180,17 @@ impl Overview {
             return section;
         }
         let row = |(process, jobs): &(Process, Vec<String>)| {
-            [process.name.clone(), utc(process.since), process.software.clone(), jobs.join(", ")]
+            [
+                process.name.clone(),
+                format_utc(process.since),
+                process.software.clone(),
+                jobs.join(", "),
+            ]
         };
-        let table = Table::of_words("Processes", ["process", "since", "version", "jobs"]);
+        let table = Table::new_text("Processes", ["process", "since", "version", "jobs"]);
         let all: Vec<Process> = self.processes.iter().map(|(process, _)| process.clone()).collect();
         section
-            .say(format!("{} processes on the database", all.len()))
+            .paragraph(format!("{} processes on the database", all.len()))
             .table(table.rows(self.processes.iter().map(row)))
             .warn(cluster_warnings(&all))
     }
@@ -209,7 +217,7 @@ impl Overview {
             "service": self.service,
             "processes": self.processes.iter().map(process).collect::<Vec<_>>(),
             "listen": self.config.listen,
-            "store": {"database": self.kept.0, "objects": self.kept.1, "lost_objects": self.lost.len()},
+            "store": {"database": self.store_locations.0, "objects": self.store_locations.1, "lost_objects": self.lost.len()},
             "portal": self.portal(),
             "agencies": self.agencies.iter().map(agency).collect::<Vec<_>>(),
             "jobs": self.jobs,
@@ -224,62 +232,73 @@ impl Overview {
             (None, _) => "not running",
         };
         let since = |Service { process, since, .. }: &Service| {
-            format!("running since {} as process {process}", utc(*since))
+            format!("running since {} as process {process}", format_utc(*since))
         };
         let portal = |portal| format!("portal at {portal}; `aggregator portal` opens it");
         let service = Section::new("The service")
-            .about(&format!("aggregator at {}: {state}", self.config.listen))
-            .say_all(self.service.as_ref().map(since))
+            .with_subject(&format!("aggregator at {}: {state}", self.config.listen))
+            .paragraphs(self.service.as_ref().map(since))
             .warn(&self.problem)
-            .say_all(self.portal().map(portal))
-            .say_all(
-                self.config.store.database.as_ref().map(|_| format!("state in {}", self.kept.0)),
+            .paragraphs(self.portal().map(portal))
+            .paragraphs(
+                self.config
+                    .store
+                    .database
+                    .as_ref()
+                    .map(|_| format!("state in {}", self.store_locations.0)),
             )
-            .say_all(self.kept.1.as_ref().map(|place| format!("models and sums in {place}")))
-            .say(format!("signing key {key}"))
-            .say_all(release_key.map(|key| format!("release key {key}")));
+            .paragraphs(
+                self.store_locations.1.as_ref().map(|place| format!("models and sums in {place}")),
+            )
+            .paragraph(format!("signing key {key}"))
+            .paragraphs(release_key.map(|key| format!("release key {key}")));
 
-        let is_over = |job: &&JobStatus| matches!(job.state, JobState::Done | JobState::Failed);
+        let is_finished = |job: &&JobStatus| matches!(job.state, JobState::Done | JobState::Failed);
         let earlier = self.omitted;
         let runs = self.jobs.iter().any(|job| job.state == JobState::Training);
         let jobs = Section::new("Jobs")
-            .say_all((self.is_served() && !runs).then_some("no job is running"))
+            .paragraphs((self.is_served() && !runs).then_some("no job is running"))
             .warn(self.jobs.iter().filter(|job| is_damaged(job)).map(|job| {
-                format!("job {} cannot continue, because stored data that it needs is damaged", job.id)
+                format!(
+                    "job {} cannot continue, because stored data that it needs is damaged",
+                    job.id
+                )
             }))
-            .warn(store::lost_lines(&self.lost).take(OVER))
-            .say_all(
+            .warn(store::describe_lost_objects(&self.lost).take(MAX_FINISHED_JOBS))
+            .paragraphs(
                 (earlier > 0).then(|| format!("{earlier} earlier jobs: `aggregator job list`")),
             );
-        let newest = self.jobs.iter().filter(is_over);
-        let shown = newest.chain(self.jobs.iter().filter(|job| !is_over(job)));
-        [self.with_processes(service), self.members(), jobs]
+        let newest = self.jobs.iter().filter(is_finished);
+        let shown = newest.chain(self.jobs.iter().filter(|job| !is_finished(job)));
+        [self.with_processes(service), self.agencies_section(), jobs]
             .into_iter()
             .chain(shown.map(JobStatus::section))
             .collect()
     }
 
     /// Builds the section on enrolled and connected agencies.
-    fn members(&self) -> Section {
+    fn agencies_section(&self) -> Section {
         let enrolled = || self.agencies.iter().filter(|a| a.revoked_at.is_none());
         let section =
-            Section::new("Agencies").say(format!("{} agencies enrolled", enrolled().count()));
+            Section::new("Agencies").paragraph(format!("{} agencies enrolled", enrolled().count()));
         if !self.is_served() {
             return section;
         }
-        let row = |c: &Connected| [c.agency.clone(), utc(c.since), c.software.clone()];
-        let sessions = Table::of_words("Connected agencies", ["agency", "since", "version"]);
+        let row = |c: &ConnectedAgency| [c.agency.clone(), format_utc(c.since), c.software.clone()];
+        let sessions = Table::new_text("Connected agencies", ["agency", "since", "version"]);
         let is_missing = |a: &&Agency| !self.connected.iter().any(|c| c.agency == a.name);
-        let words = |Agency { name, .. }: &Agency| match self.away.get(name) {
-            _ if self.shut_out.contains(name) => format!("{name} (no valid certificate known)"),
-            Some(since) => format!("{name} ({})", stays_away(*since)),
+        let describe = |Agency { name, .. }: &Agency| match self.refusing_since.get(name) {
+            _ if self.locked_out_members.contains(name) => {
+                format!("{name} (no valid certificate known)")
+            }
+            Some(since) => format!("{name} ({})", describe_stale_ledger(*since)),
             None => name.clone(),
         };
-        let missing: Vec<String> = enrolled().filter(is_missing).map(words).collect();
+        let missing: Vec<String> = enrolled().filter(is_missing).map(describe).collect();
         section
-            .say(format!("{} agencies connected", self.connected.len()))
+            .paragraph(format!("{} agencies connected", self.connected.len()))
             .table(sessions.rows(self.connected.iter().map(row)))
-            .say_all(
+            .paragraphs(
                 (!missing.is_empty()).then(|| format!("not connected: {}", missing.join(", "))),
             )
     }
@@ -290,7 +309,7 @@ fn is_damaged(job: &JobStatus) -> bool {
 }
 
 /// Returns the members whose certificates have all expired or been revoked.
-pub(super) fn shut_out(certificates: &[Certificate], now: i64) -> BTreeSet<String> {
+pub(super) fn locked_out_members(certificates: &[Certificate], now: i64) -> BTreeSet<String> {
     let is_valid = |c: &&Certificate| c.revoked_at.is_none() && c.certificate.ends_at >= now;
     let valid: BTreeSet<&String> =
         certificates.iter().filter(is_valid).map(|c| &c.certificate.member).collect();
@@ -305,7 +324,7 @@ mod tests {
 
     impl Overview {
         fn to_text(&self, key: &str, release_key: Option<&str>) -> String {
-            in_lines(&self.sections(key, release_key))
+            format_sections(&self.sections(key, release_key))
         }
     }
 
@@ -318,16 +337,16 @@ mod tests {
             revoked_at: None,
         };
         let connected =
-            Connected { agency: "nih".to_owned(), since: 60, software: "0.1.0".to_owned() };
+            ConnectedAgency { agency: "nih".to_owned(), since: 60, software: "0.1.0".to_owned() };
         Overview {
             config: Config::parse(config).unwrap(),
-            kept: Default::default(),
+            store_locations: Default::default(),
             connected: service.iter().map(|_| connected.clone()).collect(),
             service,
             processes: Vec::new(),
             agencies: vec![agency("nasa"), agency("nih")],
-            shut_out: BTreeSet::new(),
-            away: BTreeMap::new(),
+            locked_out_members: BTreeSet::new(),
+            refusing_since: BTreeMap::new(),
             problem: None,
             outages: Vec::new(),
             lost: Vec::new(),
@@ -369,13 +388,19 @@ mod tests {
             certificate("nih", 99, Some(5)),
             certificate("nih", 99, None),
         ];
-        let cut_off = Overview { shut_out: shut_out(&known, 10), ..overview(runs.service.clone()) };
+        let cut_off = Overview {
+            locked_out_members: locked_out_members(&known, 10),
+            ..overview(runs.service.clone())
+        };
         let text = cut_off.to_text("KEY", None);
         assert!(text.contains("not connected: nasa (no valid certificate known)\n"), "{text}");
         assert!(!text.contains("nih ("), "{text}");
         let away = [("nasa".to_owned(), 60)].into();
-        let text = Overview { away, ..overview(runs.service.clone()) }.to_text("KEY", None);
-        assert!(text.contains("not connected: nasa (its node has refused to connect since 1970-01-01T00:01:00Z"));
+        let text = Overview { refusing_since: away, ..overview(runs.service.clone()) }
+            .to_text("KEY", None);
+        assert!(text.contains(
+            "not connected: nasa (its node has refused to connect since 1970-01-01T00:01:00Z"
+        ));
         let json = runs.to_json();
         assert_eq!(
             (json["serving"].as_bool(), json["service"]["process"].as_u64()),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
-use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running;
@@ -12,8 +12,8 @@ use tributary_process::shell::quoted;
 use tributary_process::{eprintln_hint, println_hint};
 use tributary_store::{JobState, LostObject};
 
-use super::counted;
-use crate::Dir;
+use super::format_count;
+use crate::DataDirArg;
 
 /// Move the state to another database or object store, or check its objects.
 #[derive(Debug, Subcommand)]
@@ -27,7 +27,7 @@ pub enum StoreCommand {
     /// interrupted copy leaves no state at the destination.
     Copy {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// A copy of aggregator.toml with the new `[store]`. Its paths are relative to the data directory.
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
@@ -37,12 +37,12 @@ pub enum StoreCommand {
     /// It lacks all changes made at the destination, including revocations. To keep them, copy the state back instead.
     Reopen {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
     },
     /// Read every object of the state and list those that are missing or changed. Exit code 1 if there are any.
     Check {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
     },
     /// Accept the object store that aggregator.toml names as the state's, whatever it lacks. The service must not run.
     ///
@@ -50,7 +50,7 @@ pub enum StoreCommand {
     /// earlier store is refused from then on. To keep the objects, use `store copy` or restore a backup instead.
     Adopt {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
     },
 }
 
@@ -85,7 +85,7 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
             None => dir.database().display().to_string(),
         };
         let objects = settings.objects.clone();
-        actor.note(&source, Act::StateCopyStarted { to, objects }).await?;
+        actor.log_event(&source, AuditEvent::StateCopyStarted { to, objects }).await?;
         if is_same_file {
             let (copied, old) = dir.rewrite_file(&source, &settings).await?;
             return Ok((copied, old.display().to_string()));
@@ -99,20 +99,24 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     println!("  {} rows of {} tables", copied.rows, copied.tables);
     let place = copied.objects.as_ref().map(|place| format!(", in {place}")).unwrap_or_default();
     println!("  {} models and sums, {} bytes{place}", copied.values, copied.bytes);
-    println!("  all data was read back and verified, including the heads of {} logs", copied.records);
+    println!(
+        "  all data was read back and verified, including the heads of {} logs",
+        copied.records
+    );
     println_hint!(
         "next: aggregator init --data-dir {} --settings {}",
         quoted(dir.path()),
         quoted(to)
     );
-    let old: Vec<_> = [from.clone()].into_iter().chain(source.objects_place()).collect();
+    let old: Vec<_> = [from.clone()].into_iter().chain(source.objects_location()).collect();
     println!("the old state is marked as moved; archive it afterwards: {}", old.join(" and "));
     let target = dir.store_with(&settings).await?;
-    lost_lines(&target.lost_objects().await?).for_each(|line| eprintln_hint!("warning: {line}"));
-    let event = Act::StateCopied { from, to: copied.database, objects: copied.objects };
-    let noted = actor.note(&target, event).await;
+    describe_lost_objects(&target.lost_objects().await?)
+        .for_each(|line| eprintln_hint!("warning: {line}"));
+    let event = AuditEvent::StateCopied { from, to: copied.database, objects: copied.objects };
+    let recorded = actor.log_event(&target, event).await;
     target.close().await;
-    noted.context("the copy is complete, but the audit log records only its start")
+    recorded.context("the copy is complete, but the audit log records only its start")
 }
 
 async fn check(dir: &DataDir) -> anyhow::Result<()> {
@@ -124,9 +128,9 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let lost = store.lost_objects().await?;
     let jobs = if lost.is_empty() { Vec::new() } else { store.jobs().await? };
     store.close().await;
-    let place = store.objects_place();
+    let place = store.objects_location();
     match &place {
-        Some(place) => println!("{} read in {place}", counted(count, "object")),
+        Some(place) => println!("{} read in {place}", format_count(count, "object")),
         None => println!("the state has no object store"),
     }
     for object in &lost {
@@ -179,28 +183,28 @@ async fn adopt(dir: &DataDir) -> anyhow::Result<()> {
     require_stopped(dir)?;
     let (actor, store) = (Actor::local(dir)?, dir.store().await?);
     store.adopt_objects().await?;
-    let (objects, lost) = (store.objects_place(), store.lost_objects().await?);
+    let (objects, lost) = (store.objects_location(), store.lost_objects().await?);
     println!(
         "models and sums are kept in {} from now on",
         objects.as_deref().unwrap_or("the database")
     );
-    lost_lines(&lost).for_each(|line| eprintln_hint!("warning: {line}"));
-    actor.note(&store, Act::ObjectStoreAdopted { objects, lost: lost.len() }).await?;
+    describe_lost_objects(&lost).for_each(|line| eprintln_hint!("warning: {line}"));
+    actor.log_event(&store, AuditEvent::ObjectStoreAdopted { objects, lost: lost.len() }).await?;
     store.close().await;
     Ok(())
 }
 
 /// A sentence for each job that has lost objects. `lost` is ordered by job.
-pub(super) fn lost_lines(lost: &[LostObject]) -> impl Iterator<Item = String> {
+pub(super) fn describe_lost_objects(lost: &[LostObject]) -> impl Iterator<Item = String> {
     lost.chunk_by(|one, next| one.job == next.job).filter_map(|objects| {
-        let (job, count) = (&objects.first()?.job, counted(objects.len(), "lost object"));
+        let (job, count) = (&objects.first()?.job, format_count(objects.len(), "lost object"));
         Some(format!("job {job} has {count}; run `aggregator store check`"))
     })
 }
 
 fn require_stopped(dir: &DataDir) -> anyhow::Result<()> {
     ensure!(
-        running::service(dir)?.is_none(),
+        running::find_service(dir)?.is_none(),
         "the state is in service: stop `aggregator serve` first. Nothing was changed"
     );
     Ok(())
@@ -211,9 +215,11 @@ async fn reopen(dir: &DataDir) -> anyhow::Result<()> {
     match dir.reopen_state().await? {
         Some(copy) => {
             println!("the state is in use again, as it was when it was copied");
-            println!("next: delete the copy, {copy}, and repeat the revocations that were made there");
+            println!(
+                "next: delete the copy, {copy}, and repeat the revocations that were made there"
+            );
             let store = dir.store().await?;
-            actor.note(&store, Act::StateReopened { copy }).await?;
+            actor.log_event(&store, AuditEvent::StateReopened { copy }).await?;
             store.close().await;
         }
         None => println!("the state has not moved; nothing was changed"),

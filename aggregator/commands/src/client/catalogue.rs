@@ -6,24 +6,27 @@ use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_job::catalogue::Study;
 use tributary_wire::control::{
-    AccessRequested, CatalogueEntry, CloseStudy, RequestAccess, Traced, Wanted,
+    AccessRequested, CatalogueEntry, CatalogueSearch, CloseStudy, LineageSubject, RequestAccess,
 };
 use tributary_wire::{Text, v1};
 
-use super::{Client, collect, newer, words};
+use super::{Client, collect_stream, explain_unsupported, status_to_error};
 
 /// Describes an aggregator that predates studies, for error messages.
-const STUDIES: &str = "does not support studies";
+const STUDIES_UNSUPPORTED: &str = "does not support studies";
 
 impl Client {
     /// Searches the catalogue and returns the best matches first.
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn catalogue(&mut self, wanted: Wanted) -> anyhow::Result<Vec<CatalogueEntry>> {
+    pub async fn catalogue(
+        &mut self,
+        wanted: CatalogueSearch,
+    ) -> anyhow::Result<Vec<CatalogueEntry>> {
         let request = v1::CatalogueRequest::from(wanted);
-        let stream = self.client.search_catalogue(request).await.map_err(words)?;
-        let entries = collect(stream.into_inner()).await?;
+        let stream = self.client.search_catalogue(request).await.map_err(status_to_error)?;
+        let entries = collect_stream(stream.into_inner()).await?;
         entries.into_iter().map(|entry| Ok(entry.try_into()?)).collect()
     }
 
@@ -31,9 +34,9 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn find(&mut self, wanted: Wanted) -> anyhow::Result<Vec<Entry>> {
-        let entries = self.catalogue(wanted.clone()).await?.into_iter().map(Entry::read);
-        let entries: Vec<Entry> = entries.filter(|entry| entry.answers(&wanted)).collect();
+    pub async fn find_datasets(&mut self, wanted: CatalogueSearch) -> anyhow::Result<Vec<Entry>> {
+        let entries = self.catalogue(wanted.clone()).await?.into_iter().map(Entry::from_report);
+        let entries: Vec<Entry> = entries.filter(|entry| entry.matches(&wanted)).collect();
         for entry in entries.iter().filter(|entry| entry.is_forged()) {
             eprintln!("warning: the card of {} is not valid and is left out", entry.name());
         }
@@ -50,20 +53,30 @@ impl Client {
     ) -> anyhow::Result<(String, Vec<String>)> {
         let ask = RequestAccess { study_toml: study_toml.to_owned() };
         let request = v1::AccessRequest::from(ask);
-        let reply = self.client.request_access(request).await.map_err(newer(STUDIES))?;
+        let reply = self
+            .client
+            .request_access(request)
+            .await
+            .map_err(explain_unsupported(STUDIES_UNSUPPORTED))?;
         let done = AccessRequested::try_from(reply.into_inner())?;
         let hash = hex::encode(done.study);
-        let kept = self.studies().await?.into_iter().find(|study| study.hash == hash);
-        let is_same = kept.is_some_and(|kept| {
-            let own = Study::from_toml(study_toml, kept.study.asked.clone());
-            let own = own.map(|own| match own.project.is_some() && own.agencies.is_empty() {
-                // The study inherits the agencies of its project.
-                true => Study { agencies: kept.study.agencies.clone(), ..own },
-                false => own,
+        let stored = self.studies().await?.into_iter().find(|study| study.hash == hash);
+        let is_same = stored.is_some_and(|stored| {
+            let expected = Study::from_toml(study_toml, stored.study.asked.clone());
+            let expected = expected.map(|expected| {
+                match expected.project.is_some() && expected.agencies.is_empty() {
+                    // The study inherits the agencies of its project.
+                    true => Study { agencies: stored.study.agencies.clone(), ..expected },
+                    false => expected,
+                }
             });
-            kept.study.asked.by == self.member && own.is_ok_and(|own| own == kept.study)
+            stored.study.asked.by == self.member
+                && expected.is_ok_and(|expected| expected == stored.study)
         });
-        ensure!(is_same, "the study that the aggregator stored differs from this file: tell the agencies");
+        ensure!(
+            is_same,
+            "the study that the aggregator stored differs from this file: tell the agencies"
+        );
         Ok((hash, done.notes.into_iter().map(Text::into_string).collect()))
     }
 
@@ -75,7 +88,7 @@ impl Client {
         let mut study = [0; 32];
         hex::decode_to_slice(hash, &mut study).context("the hash of a study")?;
         let reply = self.client.close_study(v1::CloseStudyRequest::from(CloseStudy { study }));
-        let reply = reply.await.map_err(newer("cannot close studies"))?;
+        let reply = reply.await.map_err(explain_unsupported("cannot close studies"))?;
         let notes = AccessRequested::try_from(reply.into_inner())?.notes;
         Ok(notes.into_iter().map(Text::into_string).collect())
     }
@@ -86,8 +99,10 @@ impl Client {
     /// If the call fails.
     pub async fn studies(&mut self) -> anyhow::Result<Vec<StudyStatus>> {
         let stream = self.client.list_studies(v1::ListStudiesRequest::default()).await;
-        let reports = collect(stream.map_err(newer(STUDIES))?.into_inner()).await?;
-        reports.iter().map(|report| StudyStatus::from_afar(&report.json)).collect()
+        let reports =
+            collect_stream(stream.map_err(explain_unsupported(STUDIES_UNSUPPORTED))?.into_inner())
+                .await?;
+        reports.iter().map(|report| StudyStatus::from_remote_json(&report.json)).collect()
     }
 
     /// Returns the study whose hash has the prefix `hash`.
@@ -96,7 +111,7 @@ impl Client {
     /// If the call fails, or the prefix does not match exactly one study.
     pub async fn study(&mut self, hash: &str) -> anyhow::Result<StudyStatus> {
         let all = self.studies().await?;
-        Ok(studies::named(all, hash, |study| study.hash.clone())?)
+        Ok(studies::find_by_prefix(all, hash, |study| study.hash.clone())?)
     }
 
     /// Returns the privacy budget that a study's jobs have used, or `None` if the aggregator is too old to report it.
@@ -105,8 +120,12 @@ impl Client {
     /// If the call fails.
     pub async fn study_spending(&mut self, hash: &str) -> anyhow::Result<Option<Spending>> {
         let request = v1::ListStudiesRequest { spending_of: hex::decode(hash)? };
-        let stream = self.client.list_studies(request).await.map_err(newer(STUDIES))?;
-        let reports = collect(stream.into_inner()).await?;
+        let stream = self
+            .client
+            .list_studies(request)
+            .await
+            .map_err(explain_unsupported(STUDIES_UNSUPPORTED))?;
+        let reports = collect_stream(stream.into_inner()).await?;
         Ok(reports.iter().find_map(|report| serde_json::from_str(&report.spending_json).ok()))
     }
 
@@ -114,9 +133,9 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn lineage(&mut self, traced: Traced) -> anyhow::Result<String> {
+    pub async fn lineage(&mut self, traced: LineageSubject) -> anyhow::Result<String> {
         let reply = self.client.show_lineage(v1::LineageRequest::from(traced)).await;
-        let reply = reply.map_err(newer("does not support lineage"))?;
+        let reply = reply.map_err(explain_unsupported("does not support lineage"))?;
         Ok(reply.into_inner().json)
     }
 }

@@ -9,10 +9,10 @@ use tributary_secagg::VerifyingKey;
 use tributary_transport::pki::certificate;
 use tributary_transport::{ClientOptions, Enrolment, Invitation, Member, TransportError};
 
-use super::by_portal::Portal;
+use super::portal_sign_in::PortalClient;
 
 /// The settings file that marks a folder as an identity.
-pub const FILE: &str = "identity.toml";
+pub const IDENTITY_FILE: &str = "identity.toml";
 
 /// `identity.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub struct Settings {
 impl Settings {
     /// Loads the settings of an identity folder.
     pub fn load(folder: &Path) -> anyhow::Result<Self> {
-        let file = folder.join(FILE);
+        let file = folder.join(IDENTITY_FILE);
         let text = std::fs::read_to_string(&file).with_context(|| {
             format!("{}: create an identity with `aggregator connect`", file.display())
         })?;
@@ -40,7 +40,7 @@ impl Settings {
     }
 
     /// Returns the message, with its remedy, for an expired or revoked certificate.
-    pub fn way_back(&self, folder: &Path, error: &TransportError) -> String {
+    pub fn reconnect_advice(&self, folder: &Path, error: &TransportError) -> String {
         let Some(portal) = &self.portal else {
             return format!("{error}. With the token: `aggregator connect` into a new folder");
         };
@@ -59,13 +59,13 @@ impl Settings {
 /// # Errors
 /// If the folder is in use, or the aggregator refuses.
 pub async fn connect(folder: &Path, aggregator: String, token: &str) -> anyhow::Result<()> {
-    if folder.join(FILE).exists() {
+    if folder.join(IDENTITY_FILE).exists() {
         bail!("{} already holds an identity; nothing was changed", folder.display());
     }
-    let done = enrol(&aggregator, token).await?;
-    save(folder, &done, aggregator, None)?;
-    println!("connected as {}", done.member);
-    ask_to_compare(&done);
+    let enrolment = enrol(&aggregator, token).await?;
+    save(folder, &enrolment, aggregator, None)?;
+    println!("connected as {}", enrolment.member);
+    print_fingerprint_notice(&enrolment);
     Ok(())
 }
 
@@ -80,32 +80,32 @@ pub async fn connect_by_portal(
     authorities: Option<&Path>,
     aggregator: Option<String>,
 ) -> anyhow::Result<()> {
-    let before = folder.join(FILE).exists().then(|| Settings::load(folder)).transpose()?;
+    let before = folder.join(IDENTITY_FILE).exists().then(|| Settings::load(folder)).transpose()?;
     ensure!(
         before.as_ref().is_none_or(|before| before.portal.is_some()),
         "{} holds an identity from a token: choose another folder; nothing was changed",
         folder.display()
     );
-    let portal = Portal::at(portal, authorities)?;
+    let portal = PortalClient::new(portal, authorities)?;
     let address = portal.address.clone();
     let allowed = tokio::task::spawn_blocking(move || portal.wait_until_allowed()).await??;
     let aggregator = aggregator.unwrap_or(allowed.aggregator);
-    let done = enrol(&aggregator, &allowed.token).await?;
-    let key = VerifyingKey(done.aggregator_signing_key).to_string();
+    let enrolment = enrol(&aggregator, &allowed.token).await?;
+    let key = VerifyingKey(enrolment.aggregator_signing_key).to_string();
     ensure!(
         before.as_ref().is_none_or(|before| before.aggregator_key == key),
         "{aggregator} has a different signing key from the aggregator of {}: ask the central team why, and choose \
          another folder; nothing was changed",
         folder.display()
     );
-    save(folder, &done, aggregator, Some(address))?;
+    save(folder, &enrolment, aggregator, Some(address))?;
     println!(
         "connected as {} until {}",
-        done.member,
-        certificate::utc(done.credentials.not_after()?)
+        enrolment.member,
+        certificate::utc(enrolment.credentials.not_after()?)
     );
     if before.is_none() {
-        ask_to_compare(&done);
+        print_fingerprint_notice(&enrolment);
     }
     Ok(())
 }
@@ -116,24 +116,29 @@ async fn enrol(aggregator: &str, token: &str) -> anyhow::Result<Enrolment> {
         bail!("this token is for the node of agency {agency}: use it with `agency-node enrol`");
     }
     let version = env!("CARGO_PKG_VERSION");
-    let options = ClientOptions::towards(aggregator, None)?;
+    let options = ClientOptions::for_endpoint(aggregator, None)?;
     Ok(tributary_transport::enrol(aggregator, &token, None, version, &options).await?)
 }
 
 fn save(
     folder: &Path,
-    done: &Enrolment,
+    enrolment: &Enrolment,
     aggregator: String,
     portal: Option<String>,
 ) -> anyhow::Result<()> {
-    done.credentials.save(folder)?;
-    let aggregator_key = VerifyingKey(done.aggregator_signing_key).to_string();
-    let settings = Settings { aggregator, member: done.member.to_string(), aggregator_key, portal };
-    Ok(tributary_files::save(&folder.join(FILE), toml::to_string(&settings)?.as_bytes(), false)?)
+    enrolment.credentials.save(folder)?;
+    let aggregator_key = VerifyingKey(enrolment.aggregator_signing_key).to_string();
+    let settings =
+        Settings { aggregator, member: enrolment.member.to_string(), aggregator_key, portal };
+    Ok(tributary_files::save(
+        &folder.join(IDENTITY_FILE),
+        toml::to_string(&settings)?.as_bytes(),
+        false,
+    )?)
 }
 
-fn ask_to_compare(done: &Enrolment) {
-    let key = VerifyingKey(done.aggregator_signing_key);
+fn print_fingerprint_notice(enrolment: &Enrolment) {
+    let key = VerifyingKey(enrolment.aggregator_signing_key);
     println!("compare with the central team, over a separate channel:");
     println!("  the aggregator's signing key {}", key.fingerprint());
 }

@@ -1,14 +1,16 @@
 //! Client calls that submit, list, cancel and rearrange jobs.
 
 use anyhow::bail;
-use tributary_control_plane::jobs::job_list::{Found, JobFilter};
+use tributary_control_plane::jobs::job_list::{JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::jobs::{older_software, open_settings};
 use tributary_job::JobSpec;
-use tributary_wire::control::{ArrangeJob, Arrangement, JobName, SubmitJob, Submitted, Wanted};
+use tributary_wire::control::{
+    ArrangeJob, Arrangement, CatalogueSearch, JobName, SubmissionReply, SubmitJob,
+};
 use tributary_wire::{Text, v1};
 
-use super::{Client, collect, name, words};
+use super::{Client, collect_stream, job_request, status_to_error};
 
 impl Client {
     /// Queues a job, and returns its identifier and notes for the submitter. `from_job` names a finished job whose
@@ -26,18 +28,23 @@ impl Client {
             // An older aggregator cannot choose the settings that were left open, and runs the job with the values
             // chosen here.
             notes.extend(older_software::limit_to_older_aggregator(&mut settled));
-            let wanted = Wanted::Words(Text::clipped(&spec.dataset));
+            let wanted = CatalogueSearch::Words(Text::clipped(&spec.dataset));
             let offered = self.catalogue(wanted).await?.into_iter().map(|offer| {
                 let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
                 (agency.to_owned(), dataset.to_owned(), offer.declared_records)
             });
-            notes.extend(open_settings::choose(&mut settled, offered));
+            notes.extend(open_settings::choose_defaults(&mut settled, offered));
         }
         let other = from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;
         let open_job_toml = Some(spec.to_toml()?);
-        let ask = SubmitJob { job_toml: settled.to_full_toml()?, from_job: other, open_job_toml };
-        let reply = self.client.submit_job(v1::SubmitJobRequest::from(ask)).await.map_err(words)?;
-        let done = Submitted::try_from(reply.into_inner())?;
+        let request =
+            SubmitJob { job_toml: settled.to_full_toml()?, from_job: other, open_job_toml };
+        let reply = self
+            .client
+            .submit_job(v1::SubmitJobRequest::from(request))
+            .await
+            .map_err(status_to_error)?;
+        let done = SubmissionReply::try_from(reply.into_inner())?;
         // An older aggregator silently ignores `from_job`, and would spend the budget on training from scratch.
         if let Some(other) = from_job
             && self.status(done.job.as_str()).await?.from_job.is_none()
@@ -61,24 +68,29 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn jobs(&mut self) -> anyhow::Result<Vec<JobStatus>> {
-        let stream = self.client.list_jobs(v1::ListJobsRequest {}).await.map_err(words)?;
-        let reports = collect(stream.into_inner()).await?;
-        reports.iter().map(|report| Ok(JobStatus::from_afar(&report.json)?)).collect()
+        let stream =
+            self.client.list_jobs(v1::ListJobsRequest {}).await.map_err(status_to_error)?;
+        let reports = collect_stream(stream.into_inner()).await?;
+        reports.iter().map(|report| Ok(JobStatus::from_remote_json(&report.json)?)).collect()
     }
 
     /// Returns up to `limit` jobs that match `filter`, newest first.
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn find_jobs(&mut self, filter: &JobFilter, most: usize) -> anyhow::Result<Found> {
+    pub async fn find_jobs(
+        &mut self,
+        filter: &JobFilter,
+        limit: usize,
+    ) -> anyhow::Result<JobMatches> {
         let mut jobs = self.jobs().await?;
         jobs.retain(|job| filter.retired || !job.retired);
-        let there = jobs.len();
-        jobs.retain(|job| filter.fits(job));
-        let fit = jobs.len();
+        let total = jobs.len();
+        jobs.retain(|job| filter.matches(job));
+        let matching = jobs.len();
         jobs.reverse();
-        jobs.truncate(most);
-        Ok(Found { jobs, fit, there })
+        jobs.truncate(limit);
+        Ok(JobMatches { jobs, matching, total })
     }
 
     /// Returns the status of a job.
@@ -86,8 +98,8 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn status(&mut self, job: &str) -> anyhow::Result<JobStatus> {
-        let reply = self.client.job_status(name(job)?).await.map_err(words)?;
-        Ok(JobStatus::from_afar(&reply.into_inner().json)?)
+        let reply = self.client.job_status(job_request(job)?).await.map_err(status_to_error)?;
+        Ok(JobStatus::from_remote_json(&reply.into_inner().json)?)
     }
 
     /// Ends a job.
@@ -95,7 +107,7 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn cancel(&mut self, job: &str) -> anyhow::Result<()> {
-        self.client.cancel_job(name(job)?).await.map_err(words)?;
+        self.client.cancel_job(job_request(job)?).await.map_err(status_to_error)?;
         Ok(())
     }
 
@@ -106,7 +118,7 @@ impl Client {
     pub async fn arrange(&mut self, job: &str, arrangement: Arrangement) -> anyhow::Result<()> {
         let job = JobName::parse("job", job.to_owned())?;
         let request = v1::ArrangeJobRequest::from(ArrangeJob { job, arrangement });
-        self.client.arrange_job(request).await.map_err(words)?;
+        self.client.arrange_job(request).await.map_err(status_to_error)?;
         Ok(())
     }
 }

@@ -3,9 +3,9 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use tributary_control_plane::api::control::ControlService;
-use tributary_control_plane::api::control::Served;
-use tributary_control_plane::api::local::Listening;
-use tributary_control_plane::data_dir::running::Running;
+use tributary_control_plane::api::control::ServiceLocation;
+use tributary_control_plane::api::local::ControlSocket;
+use tributary_control_plane::data_dir::running::ServiceLock;
 use tributary_job::JobSpec;
 
 use crate::client::Client;
@@ -20,7 +20,7 @@ async fn a_command_asks_the_running_service_and_does_the_same_without_one() {
     let dir = init_data_dir(&path).await;
     let spec = JobSpec::from_toml(JOB).unwrap();
     let submit = async || {
-        let mut client = Client::here(dir.clone()).await.unwrap();
+        let mut client = Client::open_local(dir.clone()).await.unwrap();
         let (job, notes) = client.submit(&spec, None).await.unwrap();
         assert_eq!(client.status(&job).await.unwrap().submitter, "local");
         (client.is_served().unwrap(), notes.iter().any(|note| note.contains("until the service")))
@@ -28,12 +28,12 @@ async fn a_command_asks_the_running_service_and_does_the_same_without_one() {
     assert_eq!(submit().await, (false, true));
 
     // The reported service status shows whether the command or the running service handled the call.
-    let control = ControlService::beside(&dir).await.unwrap();
-    let _running = Running::begin(&dir, "127.0.0.1:7443".parse().unwrap()).unwrap();
+    let control = ControlService::standalone(&dir).await.unwrap();
+    let _running = ServiceLock::acquire(&dir, "127.0.0.1:7443".parse().unwrap()).unwrap();
     assert_eq!(submit().await, (true, false), "it has no socket: the command opens the state");
-    assert!(matches!(control.served, Served::NotYet));
+    assert!(matches!(control.location, ServiceLocation::NotRunning));
     for _ in ["first", "after one that left its socket behind"] {
-        let serving = tokio::spawn(Listening::begin(&dir).unwrap().serve(control.clone()));
+        let serving = tokio::spawn(ControlSocket::bind(&dir).unwrap().serve(control.clone()));
         let socket = std::fs::metadata(path.join("control.sock")).unwrap();
         assert_eq!(socket.permissions().mode() & 0o777, 0o600);
         assert_eq!(submit().await, (true, true));
@@ -42,8 +42,8 @@ async fn a_command_asks_the_running_service_and_does_the_same_without_one() {
         assert_eq!(submit().await, (true, false));
     }
 
-    let record = control.store.own_record().await.unwrap();
-    let by = format!("\"by\":\"local/{}\"", tributary_process::operator());
+    let record = control.store.audit_log().await.unwrap();
+    let by = format!("\"by\":\"local/{}\"", tributary_process::describe_account());
     let submitted = record.iter().filter(|line| line.contains("job-submitted"));
     assert_eq!(submitted.filter(|line| line.contains(&by)).count(), 6);
 }

@@ -1,10 +1,12 @@
 //! Client calls for agencies, users, tokens and portal links.
 
 use tributary_transport::Member;
-use tributary_wire::control::{AgencyReport, IssueToken, IssuedToken, PortalLink, Revoke, Revoked};
+use tributary_wire::control::{
+    AgencyReport, IssueToken, IssuedToken, PortalLink, RevocationReply, Revoke,
+};
 use tributary_wire::v1;
 
-use super::{Client, collect, words};
+use super::{Client, collect_stream, status_to_error};
 
 impl Client {
     /// All agencies.
@@ -12,8 +14,9 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn agencies(&mut self) -> anyhow::Result<Vec<AgencyReport>> {
-        let stream = self.client.list_agencies(v1::ListAgenciesRequest {}).await.map_err(words)?;
-        let reports = collect(stream.into_inner()).await?;
+        let stream =
+            self.client.list_agencies(v1::ListAgenciesRequest {}).await.map_err(status_to_error)?;
+        let reports = collect_stream(stream.into_inner()).await?;
         reports.into_iter().map(|report| Ok(report.try_into()?)).collect()
     }
 
@@ -21,9 +24,13 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn token(&mut self, member: Member, valid_hours: u32) -> anyhow::Result<IssuedToken> {
+    pub async fn issue_token(
+        &mut self,
+        member: Member,
+        valid_hours: u32,
+    ) -> anyhow::Result<IssuedToken> {
         let request = v1::IssueTokenRequest::from(IssueToken { member, valid_hours });
-        let reply = self.client.issue_token(request).await.map_err(words)?;
+        let reply = self.client.issue_token(request).await.map_err(status_to_error)?;
         Ok(reply.into_inner().try_into()?)
     }
 
@@ -31,8 +38,9 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn revoke(&mut self, what: Revoke) -> anyhow::Result<Revoked> {
-        let reply = self.client.revoke(v1::RevokeRequest::from(what)).await.map_err(words)?;
+    pub async fn revoke(&mut self, what: Revoke) -> anyhow::Result<RevocationReply> {
+        let reply =
+            self.client.revoke(v1::RevokeRequest::from(what)).await.map_err(status_to_error)?;
         Ok(reply.into_inner().try_into()?)
     }
 
@@ -40,8 +48,9 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn portal(&mut self) -> anyhow::Result<PortalLink> {
-        let reply = self.client.open_portal(v1::OpenPortalRequest {}).await.map_err(words)?;
+    pub async fn create_portal_link(&mut self) -> anyhow::Result<PortalLink> {
+        let reply =
+            self.client.open_portal(v1::OpenPortalRequest {}).await.map_err(status_to_error)?;
         Ok(reply.into_inner().try_into()?)
     }
 }

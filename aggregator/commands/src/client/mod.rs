@@ -5,7 +5,6 @@
 //! through `--identity`. Any command renews the certificate and updates the trusted authorities when that is due.
 //! Connections honour the proxy set in the environment.
 
-mod by_portal;
 mod catalogue;
 mod identity;
 mod jobs;
@@ -15,6 +14,7 @@ mod members;
 mod notifications;
 #[cfg(test)]
 mod older_software_tests;
+mod portal_sign_in;
 mod projects;
 mod results;
 
@@ -25,7 +25,7 @@ use anyhow::Context;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
-use tributary_control_plane::api::caller::Named;
+use tributary_control_plane::api::caller::AccountInterceptor;
 use tributary_control_plane::api::local;
 use tributary_control_plane::data_dir::{DataDir, running};
 use tributary_control_plane::submission::MAX_REFUSALS;
@@ -38,14 +38,14 @@ use tributary_wire::v1;
 use tributary_wire::{Text, control::JobName};
 use zeroize::Zeroizing;
 
-use identity::{FILE, Settings};
+use identity::{IDENTITY_FILE, Settings};
 
 pub use identity::{connect, connect_by_portal};
 pub use projects::note_default_project;
 
 /// A connection to the control API, with the caller's identity.
 pub struct Client {
-    client: ControlClient<InterceptedService<Channel, Named>>,
+    client: ControlClient<InterceptedService<Channel, AccountInterceptor>>,
     /// The aggregator's address, `https://host:port`.
     pub aggregator: String,
     /// The caller's role and name, or `LOCAL` on the aggregator's own machine.
@@ -62,17 +62,17 @@ impl Client {
     ///
     /// # Errors
     /// If neither can be done.
-    pub async fn here(dir: DataDir) -> anyhow::Result<Self> {
+    pub async fn open_local(dir: DataDir) -> anyhow::Result<Self> {
         #[cfg(unix)]
-        let running = local::reach(&dir).await;
+        let running = local::connect_to_socket(&dir).await;
         #[cfg(not(unix))]
         let running = None;
         let channel = match running {
             Some(channel) => channel,
-            None => local::within(&dir).await?,
+            None => local::connect_in_process(&dir).await?,
         };
         Ok(Self {
-            client: control_client(channel, Named::here()),
+            client: control_client(channel, AccountInterceptor::for_local_user()),
             aggregator: dir.config()?.address(),
             member: LOCAL.to_owned(),
             signing_key: dir.identity()?.verifying_key(),
@@ -85,7 +85,7 @@ impl Client {
     /// # Errors
     /// If the data directory's lock cannot be inspected.
     pub fn is_served(&self) -> anyhow::Result<bool> {
-        self.here.as_ref().map_or(Ok(true), |dir| Ok(running::service(dir)?.is_some()))
+        self.here.as_ref().map_or(Ok(true), |dir| Ok(running::find_service(dir)?.is_some()))
     }
 
     /// Connects with the identity in `folder`, and renews its certificate if that is due.
@@ -94,23 +94,24 @@ impl Client {
     /// If the identity cannot be loaded or the connection fails. The message gives the remedy.
     pub async fn open(folder: &Path) -> anyhow::Result<Self> {
         tributary_transport::install_provider();
-        let (file, settings) = (folder.join(FILE), Settings::load(folder)?);
+        let (file, settings) = (folder.join(IDENTITY_FILE), Settings::load(folder)?);
         let credentials = NodeCredentials::load(folder)?;
-        let options = ClientOptions::towards(&settings.aggregator, None)?;
+        let options = ClientOptions::for_endpoint(&settings.aggregator, None)?;
         let open = tributary_transport::connect(&settings.aggregator, &credentials, &options).await;
         let channel = open.map_err(|error| match error {
             TransportError::OwnCertificateExpired { .. } | TransportError::Revoked { .. } => {
-                anyhow::anyhow!("{}", settings.way_back(folder, &error))
+                anyhow::anyhow!("{}", settings.reconnect_advice(folder, &error))
             }
             error => error.into(),
         })?;
-        keep_fresh(folder, &channel, credentials, &options, settings.portal.is_none()).await;
+        refresh_credentials(folder, &channel, credentials, &options, settings.portal.is_none())
+            .await;
         let signing_key = VerifyingKey::from_hex(&settings.aggregator_key)
             .with_context(|| format!("{}: aggregator_key", file.display()))?;
         let Settings { aggregator, member, .. } = settings;
-        let aggregator = address::each(&aggregator).next().unwrap_or_default().to_owned();
+        let aggregator = address::split_endpoint(&aggregator).next().unwrap_or_default().to_owned();
         Ok(Self {
-            client: control_client(channel, Named::default()),
+            client: control_client(channel, AccountInterceptor::default()),
             aggregator,
             member,
             signing_key,
@@ -121,14 +122,15 @@ impl Client {
 
 /// Renews the certificate if that is due, and updates the trusted authorities. Failures are not fatal, because the
 /// current certificate still works. `extends_validity` states whether a new certificate would expire later.
-async fn keep_fresh(
+async fn refresh_credentials(
     folder: &Path,
     channel: &Channel,
     credentials: NodeCredentials,
     options: &ClientOptions,
-    gains_time: bool,
+    extends_validity: bool,
 ) {
-    let is_due = gains_time && credentials.renewal_due().is_ok_and(|due| SystemTime::now() >= due);
+    let is_due =
+        extends_validity && credentials.renewal_due().is_ok_and(|due| SystemTime::now() >= due);
     // The refresh call may fail, for example if the aggregator cannot write its state. The next command retries it.
     let refreshed = renew::refresh(channel.clone(), &credentials).await.ok();
     let place = folder.display();
@@ -148,21 +150,21 @@ async fn keep_fresh(
     }
 }
 
-async fn collect<T>(mut stream: Streaming<T>) -> anyhow::Result<Vec<T>> {
+async fn collect_stream<T>(mut stream: Streaming<T>) -> anyhow::Result<Vec<T>> {
     let mut all = Vec::new();
-    while let Some(next) = stream.message().await.map_err(words)? {
+    while let Some(next) = stream.message().await.map_err(status_to_error)? {
         all.push(next);
     }
     Ok(all)
 }
 
-fn name(job: &str) -> anyhow::Result<v1::JobRequest> {
+fn job_request(job: &str) -> anyhow::Result<v1::JobRequest> {
     Ok(JobName::parse("job", job.to_owned())?.into())
 }
 
 /// Converts a gRPC status into an error with the aggregator's message or the underlying transport error.
-fn words(status: Status) -> anyhow::Error {
-    match TransportError::behind(&status) {
+fn status_to_error(status: Status) -> anyhow::Error {
+    match TransportError::find_in_chain(&status) {
         Some(error) => error.into(),
         None if status.code() == Code::Unimplemented => {
             anyhow::anyhow!(
@@ -181,12 +183,12 @@ fn words(status: Status) -> anyhow::Error {
 
 /// Returns an error mapper like `status_to_error` for calls that older aggregators lack. `lacks` describes the missing
 /// feature.
-fn newer(lacks: &'static str) -> impl FnOnce(Status) -> anyhow::Error {
+fn explain_unsupported(lacks: &'static str) -> impl FnOnce(Status) -> anyhow::Error {
     move |status| match status.code() {
         Code::Unimplemented => anyhow::anyhow!(
             "the aggregator {lacks}: its software is older than this client. Ask the central team for an update"
         ),
-        _ => words(status),
+        _ => status_to_error(status),
     }
 }
 
@@ -209,7 +211,7 @@ mod tests {
 
     #[test]
     fn what_an_older_aggregator_cannot_do_is_said_and_other_words_stay() {
-        let said = |status| newer("knows no studies")(status).to_string();
+        let said = |status| explain_unsupported("knows no studies")(status).to_string();
         let older = said(Status::unimplemented("there is no such call; which side is newer?"));
         assert!(older.contains("knows no studies: its software is older"), "{older}");
         assert!(said(Status::not_found("no job toy-1")).contains("no job toy-1"));

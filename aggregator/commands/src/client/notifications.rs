@@ -4,7 +4,7 @@ use tributary_control_plane::notifications::Inbox;
 use tributary_wire::control::MailChange;
 use tributary_wire::v1;
 
-use super::{Client, newer};
+use super::{Client, explain_unsupported};
 
 impl Client {
     /// Changes the caller's mail settings, and returns their notifications.
@@ -13,6 +13,8 @@ impl Client {
     /// The aggregator's error message.
     pub async fn notifications(&mut self, change: MailChange) -> anyhow::Result<Inbox> {
         let reply = self.client.notifications(v1::NotificationsRequest::from(change)).await;
-        Ok(Inbox::from_afar(&reply.map_err(newer("has no notifications"))?.into_inner().json)?)
+        Ok(Inbox::from_afar(
+            &reply.map_err(explain_unsupported("has no notifications"))?.into_inner().json,
+        )?)
     }
 }

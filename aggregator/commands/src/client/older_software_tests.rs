@@ -41,7 +41,7 @@ impl Aggregator {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a");
         let dir = init_data_dir(&path).await;
-        let store = ControlService::beside(&dir).await.unwrap().store.clone();
+        let store = ControlService::standalone(&dir).await.unwrap().store.clone();
         let certificate = NewCertificate {
             member: "north".into(),
             serial: "01".into(),
@@ -52,7 +52,7 @@ impl Aggregator {
         };
         store.put_token(&[1; 32], "north", 100).await.unwrap();
         store.enrol(&[1; 32], Some(&[7; 32]), &certificate, 1).await.unwrap().unwrap();
-        Self { _folder: folder, store, client: Client::here(dir).await.unwrap() }
+        Self { _folder: folder, store, client: Client::open_local(dir).await.unwrap() }
     }
 
     /// Returns the job as it was queued, and the notes.
@@ -92,12 +92,12 @@ async fn defaults_follow_the_oldest_agency_that_has_connected() {
         for (job, loss) in &jobs {
             let (queued, notes) = aggregator.submit(job, None).await;
             if version == Some(12) {
-                assert!(Version::least_for(&queued) <= Version::TWELVE, "{queued:?}");
+                assert!(Version::minimum_for(&queued) <= Version::TWELVE, "{queued:?}");
                 assert!(notes.contains("software of north is older"), "{notes}");
                 assert!(notes.contains(loss), "{notes}");
             } else {
-                assert_eq!(Version::least_for(&queued), Version::THIRTEEN);
-                assert_eq!(queued, job.settled(&[10_000; 5]));
+                assert_eq!(Version::minimum_for(&queued), Version::THIRTEEN);
+                assert_eq!(queued, job.with_resolved_defaults(&[10_000; 5]));
                 assert!(!notes.contains("older"), "{notes}");
             }
         }
@@ -129,7 +129,7 @@ fn a_job_that_waits_for_the_upgrade_or_lacks_the_older_agency_keeps_its_defaults
     for (job, older) in [(named, "north"), (open_job(TREES, PRIVATE), "elsewhere")] {
         let mut limited = job.clone();
         assert_eq!(limit_to_agencies(&mut limited, &[(older.to_owned(), 12)].into()), None);
-        assert!(limited.settled(&[1000; 5]).training.calibration_rounds > 0);
+        assert!(limited.with_resolved_defaults(&[1000; 5]).training.calibration_rounds > 0);
     }
 }
 
@@ -149,7 +149,7 @@ async fn a_job_settled_for_version_12_has_no_newer_key_and_is_queued_unchanged()
     for (model, privacy) in [(TREES, PRIVATE), (TREES, NOT_PRIVATE), (NETWORK, PRIVATE)] {
         let mut job = open_job(model, privacy);
         assert!(limit_to_older_aggregator(&mut job).is_some());
-        let job = job.settled(&[1000; 5]);
+        let job = job.with_resolved_defaults(&[1000; 5]);
         let text = job.to_full_toml().unwrap();
         for key in ["method", "histogram_bins", "calibration_rounds", "bounds_from"] {
             assert!(!text.contains(key), "{text}");
@@ -157,7 +157,7 @@ async fn a_job_settled_for_version_12_has_no_newer_key_and_is_queued_unchanged()
         // An older client sends such a text.
         let (queued, _) = aggregator.submit(&JobSpec::from_toml(&text).unwrap(), None).await;
         assert_eq!(queued, job);
-        assert!(Version::least_for(&queued) <= Version::TWELVE);
+        assert!(Version::minimum_for(&queued) <= Version::TWELVE);
     }
 }
 
@@ -172,7 +172,7 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
     ] {
         let mut earlier = open_job(TREES, privacy);
         earlier.limit_defaults_to(version);
-        let earlier = earlier.settled(&[100; 5]);
+        let earlier = earlier.with_resolved_defaults(&[100; 5]);
         aggregator.finish(id, &earlier).await;
         let total = 2 * earlier.model.family().forest().unwrap().trees;
         let next = open_job(&format!("{TREES}\ntrees = {total}"), privacy);

@@ -5,7 +5,7 @@ use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_wire::control::{ProjectChange, ProjectChanged};
 use tributary_wire::{Text, v1};
 
-use super::{Client, collect, newer, words};
+use super::{Client, collect_stream, explain_unsupported, status_to_error};
 
 impl Client {
     /// Returns the projects visible to the caller. The list is empty if the aggregator predates projects.
@@ -15,9 +15,13 @@ impl Client {
     pub async fn projects(&mut self) -> anyhow::Result<Vec<ProjectStatus>> {
         let stream = match self.client.list_projects(v1::ListProjectsRequest {}).await {
             Err(status) if status.code() == Code::Unimplemented => return Ok(Vec::new()),
-            other => other.map_err(words)?.into_inner(),
+            other => other.map_err(status_to_error)?.into_inner(),
         };
-        collect(stream).await?.iter().map(|report| ProjectStatus::from_afar(&report.json)).collect()
+        collect_stream(stream)
+            .await?
+            .iter()
+            .map(|report| ProjectStatus::from_remote_json(&report.json))
+            .collect()
     }
 
     /// Selects a project as [`projects::choose`] does, and prints the choice if the user named none.
@@ -44,8 +48,9 @@ impl Client {
     /// If the call fails.
     pub async fn change_project(&mut self, change: ProjectChange) -> anyhow::Result<Vec<String>> {
         let reply = self.client.change_project(v1::ChangeProjectRequest::from(change)).await;
-        let done =
-            ProjectChanged::try_from(reply.map_err(newer("does not support projects"))?.into_inner())?;
+        let done = ProjectChanged::try_from(
+            reply.map_err(explain_unsupported("does not support projects"))?.into_inner(),
+        )?;
         Ok(done.notes.into_iter().map(Text::into_string).collect())
     }
 }

@@ -7,25 +7,28 @@ use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
 use tributary_wire::control::{FileChunk, JobName, WaiveModel};
 use tributary_wire::v1;
 
-use super::{Client, name, newer, words};
+use super::{Client, explain_unsupported, job_request, status_to_error};
 
 impl Client {
     /// A job's model and its card.
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn model(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
-        Ok(receiver(self.client.fetch_model(name(job)?).await.map_err(words)?.into_inner()))
+    pub async fn fetch_model(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
+        Ok(receiver(
+            self.client.fetch_model(job_request(job)?).await.map_err(status_to_error)?.into_inner(),
+        ))
     }
 
     /// A job's signed release.
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn signed_release(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
-        let stream = self.client.fetch_release(name(job)?).await;
-        let stream = stream
-            .map_err(newer("does not support signed releases (`aggregator model export` exports only the model)"));
+    pub async fn fetch_signed_release(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
+        let stream = self.client.fetch_release(job_request(job)?).await;
+        let stream = stream.map_err(explain_unsupported(
+            "does not support signed releases (`aggregator model export` exports only the model)",
+        ));
         Ok(receiver(stream?.into_inner()))
     }
 
@@ -34,11 +37,11 @@ impl Client {
     /// # Errors
     /// If the reason is invalid or the call fails.
     pub async fn waive(&mut self, job: &str, reason: &str) -> anyhow::Result<()> {
-        let reason = fairness::gate::reason(reason)?;
+        let reason = fairness::gate::parse_waiver_reason(reason)?;
         let job = JobName::parse("job", job.to_owned())?;
         let request = v1::WaiveModelRequest::from(WaiveModel { job, reason });
         let reply = self.client.waive_model(request).await;
-        reply.map_err(newer("does not support fairness evaluation"))?;
+        reply.map_err(explain_unsupported("does not support fairness evaluation"))?;
         Ok(())
     }
 
@@ -46,14 +49,20 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn evidence(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
-        Ok(receiver(self.client.fetch_evidence(name(job)?).await.map_err(words)?.into_inner()))
+    pub async fn fetch_evidence(&mut self, job: &str) -> anyhow::Result<FileReceiver> {
+        Ok(receiver(
+            self.client
+                .fetch_evidence(job_request(job)?)
+                .await
+                .map_err(status_to_error)?
+                .into_inner(),
+        ))
     }
 }
 
 fn receiver(stream: Streaming<v1::FileChunk>) -> FileReceiver {
     let read = |piece: Result<v1::FileChunk, Status>| -> anyhow::Result<FileChunk> {
-        Ok(FileChunk::try_from(piece.map_err(words)?)?)
+        Ok(FileChunk::try_from(piece.map_err(status_to_error)?)?)
     };
     FileReceiver::new(stream.map(read))
 }

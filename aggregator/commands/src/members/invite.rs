@@ -83,7 +83,7 @@ impl Invite {
                 Member::Agency(_) => "tributary node setup THIS-FILE --data-dir DIR",
                 Member::Person(..) => "tributary connect --invitation THIS-FILE --identity DIR",
             };
-            let IssuedToken { token, notes } = client.token(member, self.valid_hours).await?;
+            let IssuedToken { token, notes } = client.issue_token(member, self.valid_hours).await?;
             notes.iter().for_each(|note| eprintln_hint!("note: {note}"));
             let invitation = Invitation {
                 aggregator: aggregator.clone(),

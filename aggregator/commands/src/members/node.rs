@@ -6,7 +6,7 @@ use tributary_control_plane::identity::agencies::agency_line;
 use tributary_process::{eprintln_hint, println_hint};
 use tributary_transport::Member;
 use tributary_wire::AgencyName;
-use tributary_wire::control::{IssuedToken, Revoke, Revoked};
+use tributary_wire::control::{IssuedToken, RevocationReply, Revoke};
 
 use crate::target::TargetArgs;
 
@@ -41,19 +41,20 @@ impl Enrol {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         let Self::Token { agency, valid_hours } = self;
         let member = Member::Agency(AgencyName::new(agency)?);
-        token(target, member, valid_hours).await
+        print_new_token(target, member, valid_hours).await
     }
 }
 
 /// Prints a token as the last line.
-pub(crate) async fn token(
+pub(crate) async fn print_new_token(
     target: &TargetArgs,
     member: Member,
     valid_hours: u32,
 ) -> anyhow::Result<()> {
     let name = member.to_string();
     admission::check_hours(valid_hours)?;
-    let IssuedToken { token, notes } = target.open().await?.token(member, valid_hours).await?;
+    let IssuedToken { token, notes } =
+        target.open().await?.issue_token(member, valid_hours).await?;
     notes.iter().for_each(|note| eprintln_hint!("note: {note}"));
     eprintln!("one-time token for {name}, valid for {valid_hours} hours; deliver it securely:");
     println!("{}", *token);
@@ -83,7 +84,7 @@ pub(crate) async fn revoke(target: &TargetArgs, what: Revoke) -> anyhow::Result<
         Revoke::Member { member, .. } => member.to_string(),
         Revoke::Certificate(serial) => format!("certificate {serial}"),
     };
-    let Revoked { certificates, notes } = target.open().await?.revoke(what).await?;
+    let RevocationReply { certificates, notes } = target.open().await?.revoke(what).await?;
     println!("{name} is revoked; certificates refused from now on: {certificates}");
     notes.iter().for_each(|note| println_hint!("{note}"));
     Ok(())

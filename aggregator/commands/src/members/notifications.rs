@@ -45,7 +45,7 @@ impl Notifications {
         }
         let inbox = target.open().await?.notifications(change).await?;
         if let Self::List { json } = self {
-            return output::one(json, &inbox, &[inbox.section()]);
+            return output::print_item(json, &inbox, &[inbox.section()]);
         }
         println_hint!("{}", inbox.mail.with_next_step());
         Ok(())

@@ -29,12 +29,12 @@ pub struct Portal {
 
 impl Portal {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
-        let link = match self.target.here()? {
+        let link = match self.target.local_data_dir()? {
             Some(dir) => {
                 let operator = Member::Person(Role::Operator, PersonName::new(LOCAL)?);
-                link(&dir, &operator, links::AT_ONCE).await?
+                create_link(&dir, &operator, links::IMMEDIATE_VALIDITY).await?
             }
-            None => self.target.open().await?.portal().await?.link,
+            None => self.target.open().await?.create_portal_link().await?.link,
         };
         // Validate the link, because it is remote input that is passed to a local program.
         let is_page = ["https://", "http://"].iter().any(|scheme| link.starts_with(scheme));
@@ -46,7 +46,7 @@ impl Portal {
             return Ok(());
         }
         match browser::open_link(&link) {
-            Ok(_page) => tokio::time::sleep(browser::STARTS).await,
+            Ok(_page) => tokio::time::sleep(browser::STARTUP_TIME).await,
             Err(problem) => eprintln!("note: {problem}: open the link yourself"),
         }
         Ok(())
@@ -55,15 +55,15 @@ impl Portal {
 
 /// Creates a sign-in link for a user, on the aggregator's own machine. The user is registered too, so that the role can
 /// be revoked.
-pub(crate) async fn link(
+pub(crate) async fn create_link(
     dir: &DataDir,
     member: &Member,
     valid: Duration,
 ) -> anyhow::Result<Zeroizing<String>> {
     let (config, store, actor) = (dir.config()?, dir.store().await?, Actor::local(dir)?);
-    people::check_free(&store, member).await?;
+    people::check_not_provider_account(&store, member).await?;
     let address = config.portal.as_ref().map(|portal| portal.address(&config.hosts));
-    let link = links::make(&store, address.as_deref(), member, valid, &actor).await?.link;
+    let link = links::issue_link(&store, address.as_deref(), member, valid, &actor).await?.link;
     let name = member.to_string();
     let known = store.persons().await?;
     if known.iter().any(|person| person.member == name && person.revoked_at.is_some()) {
@@ -71,8 +71,8 @@ pub(crate) async fn link(
             "note: {name} was revoked, and is admitted again, without the earlier studies and jobs"
         );
     }
-    store.let_in(&name, unix_now()).await?;
-    if running::service(dir)?.is_none() {
+    store.admit_person(&name, unix_now()).await?;
+    if running::find_service(dir)?.is_none() {
         eprintln_hint!("note: the portal is available once the service runs (`aggregator serve`)");
     }
     Ok(link)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::links;
 use tributary_control_plane::identity::requesters::{self, Description};
 use tributary_control_plane::membership;
@@ -14,11 +14,11 @@ use tributary_process::println_hint;
 use tributary_process::shell::quoted;
 use tributary_store::access::accounts::Account;
 use tributary_transport::{Invitation, Member, PersonName, Role};
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 use tributary_wire::control::Revoke;
 
-use super::node::{revoke, token};
-use crate::Dir;
+use super::node::{print_new_token, revoke};
+use crate::DataDirArg;
 use crate::client;
 use crate::target::TargetArgs;
 
@@ -45,7 +45,7 @@ pub enum RoleCommand {
     /// program. Runs only on the aggregator's own machine.
     Link {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Role and name, as in researcher/ada.
         member: String,
     },
@@ -53,14 +53,14 @@ pub enum RoleCommand {
     /// grants it.
     List {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
     },
     /// Enter a person's full name, organisation and email address, which data stewards see with each request. An option that
     /// is left out keeps its value, and an empty one deletes it. Only on the aggregator's own machine.
     #[command(group = clap::ArgGroup::new("fields").required(true).multiple(true))]
     Describe {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Role and name, as in researcher/ada; or `local` for what is requested from this machine, such as a project.
         member: String,
         /// The person's full name.
@@ -88,7 +88,7 @@ pub enum RoleCommand {
     /// the aggregator's own machine.
     Admit {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Role and name, as in researcher/ada-3f9c2a71.
         member: String,
     },
@@ -127,13 +127,16 @@ impl RoleCommand {
             Self::Token { target, role, name, valid_hours } => {
                 let role: Role = role.parse()?;
                 let member = Member::Person(role, PersonName::new(name)?);
-                token(&target, member, valid_hours).await
+                print_new_token(&target, member, valid_hours).await
             }
             Self::Link { dir, member } => {
-                let member = person(&member)?;
+                let member = parse_person(&member)?;
                 let dir = dir.open()?;
-                let link = super::portal::link(&dir, &member, links::HANDED_OVER).await?;
-                eprintln!("one-time sign-in link for {member}, valid for an hour; deliver it securely:");
+                let link =
+                    super::portal::create_link(&dir, &member, links::HANDOVER_VALIDITY).await?;
+                eprintln!(
+                    "one-time sign-in link for {member}, valid for an hour; deliver it securely:"
+                );
                 println!("{}", *link);
                 Ok(())
             }
@@ -157,8 +160,9 @@ impl RoleCommand {
                         }
                     }
                     let known = accounts.get(name).map(|account| {
-                        let Account { shown, subject, issuer, signed_in_at, .. } = account;
-                        let day = utc_day(*signed_in_at);
+                        let Account { display_name: shown, subject, issuer, signed_in_at, .. } =
+                            account;
+                        let day = format_utc_date(*signed_in_at);
                         format!("  {shown:?}, subject {subject} of {issuer}, last seen {day}")
                     });
                     println!("{:<32} {state}{}", person.member, known.unwrap_or_default());
@@ -177,26 +181,26 @@ impl RoleCommand {
                 Ok(())
             }
             Self::Admit { dir, member } => {
-                let (member, dir) = (person(&member)?.to_string(), dir.open()?);
+                let (member, dir) = (parse_person(&member)?.to_string(), dir.open()?);
                 let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
                 anyhow::ensure!(
-                    store.admit(&member, unix_now()).await?,
+                    store.readmit_account(&member, unix_now()).await?,
                     "{member} is not a revoked user of the organisation's sign-in; `aggregator role list` shows \
                      them. Others get a new token or link"
                 );
-                actor.note(&store, Act::Admitted { member: member.clone() }).await?;
+                actor.log_event(&store, AuditEvent::Admitted { member: member.clone() }).await?;
                 println!("{member} may sign in again, with the roles that their groups grant");
                 Ok(())
             }
             Self::Revoke { target, member, keep_jobs } => {
-                revoke(&target, Revoke::Member { member: person(&member)?, keep_jobs }).await
+                revoke(&target, Revoke::Member { member: parse_person(&member)?, keep_jobs }).await
             }
         }
     }
 }
 
 /// Parses a user given as `ROLE/NAME`.
-fn person(text: &str) -> anyhow::Result<Member> {
+fn parse_person(text: &str) -> anyhow::Result<Member> {
     let member: Member = text.parse()?;
     if member.agency().is_some() {
         anyhow::bail!(

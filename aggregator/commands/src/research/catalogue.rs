@@ -9,9 +9,9 @@ use tributary_control_plane::catalogue::{Entry, croissant, dcat};
 use tributary_control_plane::studies::StudyStatus;
 use tributary_control_plane::studies::catalogue_text as text;
 use tributary_process::println_hint;
-use tributary_render::in_lines;
+use tributary_render::format_sections;
 use tributary_wire::Text;
-use tributary_wire::control::Wanted;
+use tributary_wire::control::CatalogueSearch;
 use tributary_wire::limits::MAX_TEXT_CHARS;
 
 use crate::client::Client;
@@ -78,17 +78,18 @@ impl Catalogue {
                 let fits = words.chars().count() <= MAX_TEXT_CHARS;
                 ensure!(fits, "the search text must be at most {MAX_TEXT_CHARS} characters");
                 let mut client = target.open().await?;
-                let found = client.find(Wanted::Words(Text::clipped(&words))).await?;
+                let found =
+                    client.find_datasets(CatalogueSearch::Words(Text::clipped(&words))).await?;
                 if json {
                     let all: Vec<Value> = found.iter().map(Entry::to_json).collect();
                     println!("{}", serde_json::to_string_pretty(&all)?);
                 } else if found.is_empty() {
-                    println_hint!("{}", text::nothing(&words));
+                    println_hint!("{}", text::no_results_message(&words));
                 } else {
                     let own = own_studies(&mut client).await;
                     print!(
                         "{}",
-                        tributary_process::hints::spell(&in_lines(&text::list(
+                        tributary_process::hints::spell(&format_sections(&text::list(
                             &found, &words, &own
                         )))
                     );
@@ -96,20 +97,22 @@ impl Catalogue {
                 Ok(())
             }
             Self::Show { dataset, format } => {
-                let wanted = Wanted::dataset(&dataset);
+                let wanted = CatalogueSearch::parse_dataset(&dataset);
                 let wanted = wanted.context("give agency and dataset, as in nih/flights")?;
                 let mut client = target.open().await?;
-                let (found, service) = (client.find(wanted).await?, client.aggregator.clone());
+                let (found, service) =
+                    (client.find_datasets(wanted).await?, client.aggregator.clone());
                 let entry = found.first().context("the aggregator found nothing")?;
                 let card = || {
-                    let none = "the agency has published no dataset card, which this format requires";
+                    let none =
+                        "the agency has published no dataset card, which this format requires";
                     entry.card.as_ref().context(none)
                 };
                 let shown = match format {
                     Format::Text => {
-                        let access = text::access(entry, &own_studies(&mut client).await);
+                        let access = text::describe_access(entry, &own_studies(&mut client).await);
                         let card = text::card(entry).facts(access.map(|access| ("you", access)));
-                        print!("{}", tributary_process::hints::spell(&in_lines(&[card])));
+                        print!("{}", tributary_process::hints::spell(&format_sections(&[card])));
                         return Ok(());
                     }
                     Format::Json => entry.to_json(),
@@ -121,7 +124,7 @@ impl Catalogue {
             }
             Self::Export { format: CatalogueFormat::DcatUs, out } => {
                 let mut client = target.open().await?;
-                let found = client.find(Wanted::Words(Text::default())).await?;
+                let found = client.find_datasets(CatalogueSearch::Words(Text::default())).await?;
                 let service = client.aggregator.clone();
                 let catalog = serde_json::to_string_pretty(&dcat::catalog(&found, &service))?;
                 tributary_files::save(&out, catalog.as_bytes(), false)?;

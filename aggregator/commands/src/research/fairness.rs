@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::Subcommand;
 use serde_json::Value;
-use tributary_control_plane::models::fairness::gate::what_to_do;
-use tributary_control_plane::models::fairness::repair::repaired;
-use tributary_control_plane::text::clean;
+use tributary_control_plane::models::fairness::gate::blocked_model_advice;
+use tributary_control_plane::models::fairness::repair::write_repair_job;
+use tributary_control_plane::text::sanitize_json;
 use tributary_model_files::card::Fairness;
 use tributary_process::println_hint;
 use tributary_store::JobState;
@@ -40,7 +40,7 @@ pub enum FairnessCommand {
 }
 
 /// A job's fairness results and its job file.
-struct Found {
+struct JobFairness {
     json: Value,
     fairness: Fairness,
     specification: String,
@@ -50,20 +50,21 @@ impl FairnessCommand {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
             Self::Show { job, json } => {
-                let found = Found::of(target, &job).await?;
+                let found = JobFairness::fetch(target, &job).await?;
                 if json {
                     println!("{}", serde_json::to_string_pretty(&found.json)?);
                     return Ok(());
                 }
                 print!("{}", found.fairness);
-                if let Some(todo) = what_to_do(&job, &found.fairness) {
+                if let Some(todo) = blocked_model_advice(&job, &found.fairness) {
                     println_hint!("\n{todo}");
                 }
                 Ok(())
             }
             Self::Repair { job, out } => {
-                let Found { fairness, specification, .. } = Found::of(target, &job).await?;
-                let text = repaired(&job, &specification, &fairness)?;
+                let JobFairness { fairness, specification, .. } =
+                    JobFairness::fetch(target, &job).await?;
+                let text = write_repair_job(&job, &specification, &fairness)?;
                 match out {
                     None => print!("{text}"),
                     Some(path) => {
@@ -77,8 +78,8 @@ impl FairnessCommand {
     }
 }
 
-impl Found {
-    async fn of(target: &TargetArgs, job: &str) -> anyhow::Result<Self> {
+impl JobFairness {
+    async fn fetch(target: &TargetArgs, job: &str) -> anyhow::Result<Self> {
         let status = target.open().await?.status(job).await?;
         ensure!(
             status.archived_at.is_none(),
@@ -100,10 +101,9 @@ impl Found {
                  may see them"
             )
         })?;
-        clean(&mut json);
+        sanitize_json(&mut json);
         let fairness = serde_json::from_value::<Fairness>(json.clone());
-        let other =
-            "cannot parse the aggregator's fairness results: is its software newer?";
+        let other = "cannot parse the aggregator's fairness results: is its software newer?";
         let fairness = fairness.context(other)?;
         Ok(Self { json, fairness, specification: status.specification.unwrap_or_default() })
     }

@@ -1,13 +1,13 @@
 //! `aggregator job new`: its options, and the calls that give [`drafting`] the cards, the project and the study.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tributary_control_plane::planning::drafting::{self, Scope, Tuning, Wish};
-use tributary_control_plane::project_file::NONE;
+use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope, Tuning};
+use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
-use tributary_job::draft::{FAMILIES, Kind, Promise};
+use tributary_job::draft::{EpsilonTarget, FAMILIES, Kind};
 use tributary_process::eprintln_hint;
 use tributary_wire::Text;
-use tributary_wire::control::Wanted;
+use tributary_wire::control::CatalogueSearch;
 
 use crate::client::Client;
 
@@ -45,7 +45,7 @@ pub struct JobOptions {
     /// Privacy parameter epsilon, or `none` for a model without differential privacy [default: 2, or less to fit
     /// published limits and the study].
     #[arg(long, value_name = "E")]
-    pub epsilon: Option<Promise>,
+    pub epsilon: Option<EpsilonTarget>,
     /// The model family [default: trees, unless more agencies allow another].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
@@ -71,7 +71,7 @@ pub struct TuningOptions {
     pub context: Option<u32>,
 }
 
-impl From<JobOptions> for Wish {
+impl From<JobOptions> for DraftRequest {
     fn from(options: JobOptions) -> Self {
         let TuningOptions { base, prompt, conversations, context } = options.tuning;
         Self {
@@ -95,19 +95,19 @@ impl From<JobOptions> for Wish {
 /// Prints the job file, and its notes on standard error.
 pub(super) async fn run(
     mut client: Client,
-    wish: &Wish,
+    wish: &DraftRequest,
     project: Option<&str>,
     study: Option<&str>,
 ) -> anyhow::Result<()> {
-    let wanted = |words: &str| Wanted::Words(Text::clipped(words));
-    let mut entries = client.find(wanted(&wish.dataset)).await?;
-    if drafting::of_dataset(&entries, &wish.dataset).next().is_none() {
+    let wanted = |words: &str| CatalogueSearch::Words(Text::clipped(words));
+    let mut entries = client.find_datasets(wanted(&wish.dataset)).await?;
+    if drafting::dataset_entries(&entries, &wish.dataset).next().is_none() {
         // Fetch all datasets, to suggest one with a similar name.
-        entries = client.find(wanted("")).await?;
+        entries = client.find_datasets(wanted("")).await?;
     }
     let is_study_implied = study.is_none();
     let study = match study {
-        Some(NONE) => None,
+        Some(NO_PROJECT) => None,
         Some(hash) => Some(client.study(hash).await?),
         None => newest_own_study(&mut client, &wish.dataset).await,
     };
@@ -140,6 +140,6 @@ async fn newest_own_study(client: &mut Client, dataset: &str) -> Option<StudySta
         !status.is_over
             && status.submitter == client.member
             && status.study.dataset.eq_ignore_ascii_case(dataset)
-            && status.study.operations.iter().any(|kind| kind.trains())
+            && status.study.operations.iter().any(|kind| kind.is_training())
     })
 }

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Subcommand;
-use tributary_control_plane::jobs::arrange;
-use tributary_control_plane::jobs::job_list::{self, Found, JobFilter, STATES};
+use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches, STATES};
+use tributary_control_plane::jobs::queue;
 use tributary_job::JobSpec;
 use tributary_process::eprintln_hint;
 use tributary_wire::control::Arrangement;
@@ -16,7 +16,7 @@ use crate::research::first_job::{self, JobOptions};
 use crate::target::TargetArgs;
 
 /// Default number of jobs that `job list` shows.
-const LISTED: usize = 50;
+const DEFAULT_LIST_LIMIT: usize = 50;
 
 /// Submit and monitor jobs.
 #[derive(Debug, Subcommand)]
@@ -96,16 +96,16 @@ pub enum JobCommand {
         json: bool,
     },
     /// Cancel a waiting or running job. The privacy cost of its rounds so far stays charged.
-    Cancel(Which),
+    Cancel(JobArg),
     /// Hold a waiting job until `resume`. Later jobs may overtake it.
-    Hold(Which),
+    Hold(JobArg),
     /// Return a held job to the queue.
     #[command(alias = "release")]
-    Resume(Which),
+    Resume(JobArg),
     /// Move a waiting job to the front of the queue. Running jobs are not interrupted.
-    First(Which),
+    First(JobArg),
     /// Hide a finished job from lists. Its model and evidence are kept.
-    Retire(Which),
+    Retire(JobArg),
     /// Move the evidence of finished jobs into a folder, and remove their logs, sums and models from the state.
     ///
     /// Each job's evidence is verified before anything is removed. Its status and lineage stay. Runs on the
@@ -125,7 +125,7 @@ pub enum JobCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct Which {
+pub struct JobArg {
     /// The job's identifier, or a prefix of its hash as agencies see it (8 digits or more).
     job: String,
 }
@@ -140,7 +140,7 @@ impl JobCommand {
             Self::Submit { job, rounds, agencies, mut from_job, study, project } => {
                 let text = std::fs::read_to_string(&job)
                     .with_context(|| format!("reading {}", job.display()))?;
-                let mut spec = specification(&text, rounds, agencies)
+                let mut spec = parse_job_file(&text, rounds, agencies)
                     .with_context(|| format!("job file {}", job.display()))?;
                 let mut client = target.open().await?;
                 let mut wanted = project.or(spec.project.take());
@@ -165,19 +165,20 @@ impl JobCommand {
             }
             Self::List { words, dataset, state, by, limit, all, json } => {
                 let filter = JobFilter { words: words.join(" "), dataset, state, by, retired: all };
-                let most = limit.unwrap_or(if json || all { usize::MAX } else { LISTED });
-                let found = target.open().await?.find_jobs(&filter, most).await?;
-                output::each(json, &found.jobs, |job| job_list::entry(job) + "\n")?;
-                if let Some(next) = next_step(&found, &filter).filter(|_| !json) {
+                let max_jobs =
+                    limit.unwrap_or(if json || all { usize::MAX } else { DEFAULT_LIST_LIMIT });
+                let found = target.open().await?.find_jobs(&filter, max_jobs).await?;
+                output::print_list(json, &found.jobs, |job| job_list::format_entry(job) + "\n")?;
+                if let Some(next) = list_hint(&found, &filter).filter(|_| !json) {
                     eprintln_hint!("{next}");
                 }
                 Ok(())
             }
             Self::Status { job, json } => {
                 let status = target.open().await?.status(&job).await?;
-                output::one(json, &status, &[status.section()])
+                output::print_item(json, &status, &[status.section()])
             }
-            Self::Cancel(Which { job }) => {
+            Self::Cancel(JobArg { job }) => {
                 target.open().await?.cancel(&job).await?;
                 println!("job {job} is cancelled");
                 Ok(())
@@ -189,7 +190,7 @@ impl JobCommand {
             Self::Archive(archive) => archive.run(target).await,
             Self::Unarchive(unarchive) => unarchive.run(target).await,
             Self::Export { job, out } => {
-                target.open().await?.evidence(&job).await?.evidence(&out).await?;
+                target.open().await?.fetch_evidence(&job).await?.save_evidence(&out).await?;
                 println!("{}", out.display());
                 Ok(())
             }
@@ -198,8 +199,8 @@ impl JobCommand {
 }
 
 /// Returns a hint if the job list is empty or truncated.
-fn next_step(found: &Found, filter: &JobFilter) -> Option<String> {
-    let Found { jobs, fit, there } = found;
+fn list_hint(found: &JobMatches, filter: &JobFilter) -> Option<String> {
+    let JobMatches { jobs, matching: fit, total: there } = found;
     Some(match (jobs.is_empty(), there) {
         (true, 0) => {
             "there is no job yet: `aggregator query` runs a query, `aggregator job submit` trains a model".to_owned()
@@ -220,16 +221,16 @@ fn state(text: &str) -> Result<String, String> {
     is_one.then(|| text.to_owned()).ok_or_else(|| format!("one of {}", words.join(", ")))
 }
 
-impl Which {
+impl JobArg {
     async fn arrange(self, target: &TargetArgs, arrangement: Arrangement) -> anyhow::Result<()> {
         target.open().await?.arrange(&self.job, arrangement).await?;
-        println!("job {} is {}", self.job, arrange::words(arrangement));
+        println!("job {} is {}", self.job, queue::describe_arrangement(arrangement));
         Ok(())
     }
 }
 
 /// Parses a job file and applies the command line's overrides.
-fn specification(
+fn parse_job_file(
     text: &str,
     rounds: Option<u32>,
     agencies: Option<usize>,

@@ -5,11 +5,11 @@ use std::path::Path;
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use serde_json::Value;
-use tributary_control_plane::models::lineage::{DatasetUses, Origin, text};
-use tributary_control_plane::text::clean;
+use tributary_control_plane::models::lineage::{DatasetUses, LineageReport, text};
+use tributary_control_plane::text::sanitize_json;
 use tributary_model_files::export::read_description;
 use tributary_model_files::provenance::sha256;
-use tributary_wire::control::{JobName, Traced, Wanted};
+use tributary_wire::control::{CatalogueSearch, JobName, LineageSubject};
 
 use crate::target::TargetArgs;
 
@@ -35,38 +35,40 @@ impl LineageArgs {
         let Self { target, what, dataset, json } = self;
         let file = what.as_deref().map(Path::new).filter(|path| path.is_file());
         let traced = match (&what, dataset) {
-            (_, Some(dataset)) => match Wanted::dataset(&dataset) {
-                Ok(Wanted::Dataset(agency, dataset)) => Traced::Dataset(agency, dataset),
+            (_, Some(dataset)) => match CatalogueSearch::parse_dataset(&dataset) {
+                Ok(CatalogueSearch::Dataset(agency, dataset)) => {
+                    LineageSubject::Dataset(agency, dataset)
+                }
                 _ => bail!("give agency and dataset, as in nih/flights"),
             },
             (Some(what), None) => match file {
-                Some(file) => Traced::JobHash(job_of(file)?),
-                None => named(what)?,
+                Some(file) => LineageSubject::JobHash(read_job_hash(file)?),
+                None => parse_job_reference(what)?,
             },
             (None, None) => bail!("name a model's file or a job"),
         };
-        let is_dataset = matches!(traced, Traced::Dataset(..));
+        let is_dataset = matches!(traced, LineageSubject::Dataset(..));
         let mut found: Value = serde_json::from_str(&target.open().await?.lineage(traced).await?)?;
-        clean(&mut found);
+        sanitize_json(&mut found);
         if json {
             println!("{}", serde_json::to_string_pretty(&found)?);
         } else if is_dataset {
-            print!("{}", text::uses(&serde_json::from_value::<DatasetUses>(found)?));
+            print!("{}", text::format_uses(&serde_json::from_value::<DatasetUses>(found)?));
         } else {
-            let origin: Origin = serde_json::from_value(found)?;
-            print!("{}", text::origin(&origin));
+            let origin: LineageReport = serde_json::from_value(found)?;
+            print!("{}", text::format_lineage(&origin));
             if let Some(file) = file {
                 let content = std::fs::read(file);
                 let content = content.with_context(|| format!("reading {}", file.display()))?;
                 let hash = sha256(&content);
                 let known = origin.given.iter().any(|given| given.sha256 == hash);
-                let said = match known {
+                let verdict = match known {
                     true => "is as it was given out",
                     false => {
                         "is NOT among the exported files: it was changed, or predates the logging of exports"
                     }
                 };
-                println!("\n{} {said}", file.display());
+                println!("\n{} {verdict}", file.display());
             }
         }
         Ok(())
@@ -74,24 +76,26 @@ impl LineageArgs {
 }
 
 /// Parses a job's hash or identifier.
-fn named(what: &str) -> anyhow::Result<Traced> {
+fn parse_job_reference(what: &str) -> anyhow::Result<LineageSubject> {
     let mut hash = [0; 32];
     if hex::decode_to_slice(what, &mut hash).is_ok() {
-        return Ok(Traced::JobHash(hash));
+        return Ok(LineageSubject::JobHash(hash));
     }
     let job = JobName::parse("job", what.to_owned());
-    Ok(Traced::Job(job.with_context(|| format!("{what} is neither a file nor a job's name"))?))
+    Ok(LineageSubject::Job(
+        job.with_context(|| format!("{what} is neither a file nor a job's name"))?,
+    ))
 }
 
 /// Hash of the job that a model file names.
-fn job_of(file: &Path) -> anyhow::Result<[u8; 32]> {
+fn read_job_hash(file: &Path) -> anyhow::Result<[u8; 32]> {
     let shown = file.display();
     // The error's message already includes its cause.
     let described = read_description(file)
         .map_err(|error| anyhow!("{shown} is not the file of an exported model ({error})"))?;
-    let job = described
-        .job
-        .with_context(|| format!("{shown} names no job: it is a baseline, not an exported model"))?;
+    let job = described.job.with_context(|| {
+        format!("{shown} names no job: it is a baseline, not an exported model")
+    })?;
     let mut hash = [0; 32];
     hex::decode_to_slice(&job, &mut hash).with_context(|| format!("{shown}: the job's hash"))?;
     Ok(hash)
@@ -104,10 +108,10 @@ mod tests {
     #[test]
     fn a_hash_and_an_identifier_are_told_apart() {
         let hash = "1f".repeat(32);
-        assert_eq!(named(&hash).unwrap(), Traced::JobHash([0x1f; 32]));
+        assert_eq!(parse_job_reference(&hash).unwrap(), LineageSubject::JobHash([0x1f; 32]));
         let job = JobName::parse("job", "flights-1f2e3d4c".to_owned()).unwrap();
-        assert_eq!(named("flights-1f2e3d4c").unwrap(), Traced::Job(job));
-        assert!(named("no such file").is_err());
+        assert_eq!(parse_job_reference("flights-1f2e3d4c").unwrap(), LineageSubject::Job(job));
+        assert!(parse_job_reference("no such file").is_err());
     }
 
     #[test]
@@ -115,8 +119,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let table = dir.path().join("table.csv");
         std::fs::write(&table, "age,stay,returned\n1,2,yes\n").unwrap();
-        let said = format!("{:#}", job_of(&table).unwrap_err());
-        assert!(said.contains("table.csv is not the file of an exported model"), "{said}");
-        assert_eq!(said.matches("too large").count(), 1, "{said}");
+        let verdict = format!("{:#}", read_job_hash(&table).unwrap_err());
+        assert!(verdict.contains("table.csv is not the file of an exported model"), "{verdict}");
+        assert_eq!(verdict.matches("too large").count(), 1, "{verdict}");
     }
 }

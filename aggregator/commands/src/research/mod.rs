@@ -1,6 +1,5 @@
 //! Commands for datasets, studies, projects, queries, jobs and models.
 
-pub(crate) mod access;
 pub(crate) mod catalogue;
 pub(crate) mod fairness;
 pub(crate) mod first_job;
@@ -9,3 +8,4 @@ pub(crate) mod lineage;
 pub(crate) mod model;
 pub(crate) mod project;
 pub(crate) mod query;
+pub(crate) mod study;

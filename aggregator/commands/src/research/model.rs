@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 use clap::Subcommand;
-use tributary_control_plane::models::transfer::file_receiver::check_free;
+use tributary_control_plane::models::transfer::file_receiver::check_empty_folder;
 use tributary_process::println_hint;
 
 use crate::target::TargetArgs;
@@ -52,7 +52,9 @@ impl Model {
             Self::Release { job, out } => release(target, &job, &out).await,
             Self::Waive { job, reason } => {
                 target.open().await?.waive(&job, &reason).await?;
-                println!("the model of {job} may be exported; its card states who allowed that, and why");
+                println!(
+                    "the model of {job} may be exported; its card states who allowed that, and why"
+                );
                 Ok(())
             }
         }
@@ -61,14 +63,14 @@ impl Model {
 
 async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
     // Check this before the aggregator logs the export.
-    check_folder_of(out)?;
-    target.open().await?.model(job).await?.model(out).await?;
+    check_output_path(out)?;
+    target.open().await?.fetch_model(job).await?.save_model(out).await?;
     println!("{}: the newest certified model of {job}", out.display());
     Ok(())
 }
 
 /// Checks that `file` is not a folder and that its parent exists.
-fn check_folder_of(file: &Path) -> anyhow::Result<()> {
+fn check_output_path(file: &Path) -> anyhow::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
     let is_there = folder.is_none_or(Path::is_dir);
     ensure!(is_there, "{}: there is no such folder; create it first", file.display());
@@ -78,8 +80,8 @@ fn check_folder_of(file: &Path) -> anyhow::Result<()> {
 
 async fn release(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
     // Check this before the aggregator logs the export.
-    check_free(out)?;
-    target.open().await?.signed_release(job).await?.signed_release(out).await?;
+    check_empty_folder(out)?;
+    target.open().await?.fetch_signed_release(job).await?.save_signed_release(out).await?;
     println_hint!("{}: the signed release of {job}; `simulate verify` checks it", out.display());
     Ok(())
 }
@@ -92,10 +94,10 @@ mod tests {
     fn a_model_that_has_no_place_is_not_asked_for() {
         let dir = tempfile::tempdir().unwrap();
         for fine in [dir.path().join("model.safetensors"), "model.safetensors".into()] {
-            check_folder_of(&fine).unwrap();
+            check_output_path(&fine).unwrap();
         }
         for (out, words) in [("none/model.safetensors", "no such folder"), ("", "name a file")] {
-            let said = check_folder_of(&dir.path().join(out)).unwrap_err().to_string();
+            let said = check_output_path(&dir.path().join(out)).unwrap_err().to_string();
             assert!(said.contains(words), "{said}");
         }
     }

@@ -6,12 +6,12 @@ use anyhow::{Context, anyhow};
 use clap::Subcommand;
 use tributary_control_plane::project_file::Project;
 use tributary_control_plane::projects;
-use tributary_control_plane::studies::usual_end;
+use tributary_control_plane::studies::default_end_date;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::LOCAL;
-use tributary_job::catalogue::Asked;
+use tributary_job::catalogue::StudyRequester;
 use tributary_process::{eprintln_hint, println_hint};
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
@@ -78,7 +78,8 @@ impl ProjectCommand {
             Self::Create { file: Some(file), .. } => {
                 let text = tributary_files::read_text(&file).context("reading the project")?;
                 // Validate locally so that all errors can be reported; a remote error holds only one line.
-                let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };
+                let asked =
+                    StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
                 let project = Project::from_toml(&text, &asked).map_err(|problem| {
                     let file = file.display();
                     anyhow!("{file}: {problem}\n`aggregator project create --new` prints a project to fill in")
@@ -91,15 +92,15 @@ impl ProjectCommand {
             }
             Self::List { json } => {
                 let all = target.open().await?.projects().await?;
-                output::each(json, &all, |project| project.to_line() + "\n")?;
+                output::print_list(json, &all, |project| project.to_line() + "\n")?;
                 if all.is_empty() && !json {
                     eprintln!("no projects: an operator can create one and add its members");
                 }
             }
             Self::Show { project, json } => {
                 let all = target.open().await?.projects().await?;
-                let status = projects::named(&all, &project)?;
-                output::one(json, status, &status.sections())?;
+                let status = projects::find_by_name(&all, &project)?;
+                output::print_item(json, status, &status.sections())?;
             }
             Self::Add(members) => members.change(target, true).await?,
             Self::Remove(members) => members.change(target, false).await?,
@@ -131,7 +132,7 @@ async fn change(target: &TargetArgs, change: ProjectChange) -> anyhow::Result<()
 }
 
 fn example() -> String {
-    EXAMPLE.replace(EXAMPLE_DAY, &usual_end())
+    EXAMPLE.replace(EXAMPLE_DAY, &default_end_date())
 }
 
 #[cfg(test)]
@@ -140,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_file_to_fill_in_is_a_project_that_is_not_over() {
-        let asked = Asked { by: LOCAL.to_owned(), on: utc_day(unix_now()) };
+        let asked = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
         let whole = example().replace("# agencies =", "agencies =").replace("# hide", "hide");
         let project = Project::from_toml(&whole, &asked).unwrap();
         assert!(EXAMPLE.contains(EXAMPLE_DAY) && project.until > asked.on && project.hide_datasets);

@@ -10,10 +10,10 @@ use tributary_transport::{Member, Role, require_member};
 use crate::view::LOCAL;
 
 /// The gRPC metadata key in which a local command states its account.
-const ACCOUNT: &str = "account-bin";
+const ACCOUNT_KEY: &str = "account-bin";
 
 /// Maximum length in characters of an account name, including the login user.
-const MOST: usize = 200;
+const MAX_ACCOUNT_CHARS: usize = 200;
 
 /// The caller's account. This extension is present only in requests that arrived through [`crate::api::local`].
 #[derive(Debug, Clone)]
@@ -22,31 +22,33 @@ pub struct LocalAccount(String);
 impl LocalAccount {
     /// Reads the account that a command claims. The claim is trusted because a local command could write the audit log
     /// itself, and the service may be unable to see other processes and their users.
-    pub fn of(request: &Request<()>) -> Self {
-        let said = request.metadata().get_bin(ACCOUNT).and_then(|said| said.to_bytes().ok());
-        let said =
-            said.map_or_else(Default::default, |said| String::from_utf8_lossy(&said).into_owned());
+    pub fn from_request(request: &Request<()>) -> Self {
+        let claimed =
+            request.metadata().get_bin(ACCOUNT_KEY).and_then(|claimed| claimed.to_bytes().ok());
+        let claimed = claimed.map_or_else(Default::default, |claimed| {
+            String::from_utf8_lossy(&claimed).into_owned()
+        });
         let clean = |c: char| if c.is_control() { ' ' } else { c };
-        let name: String = said.chars().take(MOST).map(clean).collect();
+        let name: String = claimed.chars().take(MAX_ACCOUNT_CHARS).map(clean).collect();
         Self(if name.is_empty() { "unknown".to_owned() } else { name })
     }
 }
 
 /// An interceptor that adds the account name to local requests. Remote callers are identified by their certificates.
 #[derive(Debug, Clone, Default)]
-pub struct Named(Option<MetadataValue<Binary>>);
+pub struct AccountInterceptor(Option<MetadataValue<Binary>>);
 
-impl Named {
+impl AccountInterceptor {
     /// Creates an interceptor with the current system account.
-    pub fn here() -> Self {
-        Self(Some(MetadataValue::from_bytes(tributary_process::operator().as_bytes())))
+    pub fn for_local_user() -> Self {
+        Self(Some(MetadataValue::from_bytes(tributary_process::describe_account().as_bytes())))
     }
 }
 
-impl Interceptor for Named {
+impl Interceptor for AccountInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(account) = &self.0 {
-            request.metadata_mut().insert_bin(ACCOUNT, account.clone());
+            request.metadata_mut().insert_bin(ACCOUNT_KEY, account.clone());
         }
         Ok(request)
     }
@@ -66,7 +68,7 @@ impl Caller {
     ///
     /// # Errors
     /// As [`require_member`].
-    pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+    pub fn from_request<T>(request: &Request<T>) -> Result<Self, Status> {
         // Only code in this process can set an extension. Tests of other crates name the caller this way.
         if let Some(caller) = request.extensions().get::<Self>() {
             return Ok(caller.clone());
@@ -87,8 +89,8 @@ impl Caller {
 
     /// Returns the member if the caller may cancel and rearrange only their own jobs, and `None` if there is no
     /// restriction.
-    pub fn own_only(&self) -> Option<&Member> {
-        self.member().and_then(own_only)
+    pub fn required_owner(&self) -> Option<&Member> {
+        self.member().and_then(required_owner)
     }
 
     /// Returns the submitter name that is stored with the caller's jobs and studies.
@@ -108,7 +110,7 @@ impl fmt::Display for Caller {
 }
 
 /// Returns `member` if they may cancel and rearrange only their own jobs, and `None` for an operator.
-pub fn own_only(member: &Member) -> Option<&Member> {
+pub fn required_owner(member: &Member) -> Option<&Member> {
     match member {
         Member::Person(Role::Operator, _) => None,
         other => Some(other),

@@ -17,28 +17,28 @@ use tributary_transport::{Member, Role};
 use tributary_wire::Text;
 use tributary_wire::control::{
     AccessRequested, ArrangeJob, CloseStudy, FileChunk, IssueToken, IssuedToken, JobName,
-    ProjectChange, ProjectChanged, RequestAccess, Revoke, SubmitJob, Submitted, WaiveModel,
+    ProjectChange, ProjectChanged, RequestAccess, Revoke, SubmissionReply, SubmitJob, WaiveModel,
 };
 use tributary_wire::limits::MAX_NOTES;
 use tributary_wire::v1;
 use zeroize::Zeroizing;
 
 use crate::api::caller::Caller;
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::data_dir::{DataDir, running};
 use crate::error::OperationError;
 use crate::identity::authorities::Authorities;
 use crate::identity::trust::Trust;
 use crate::identity::{admission, agencies, links};
 use crate::jobs::status::JobStatus;
-use crate::jobs::{StoredJob, arrange, cancellation, job_names};
+use crate::jobs::{StoredJob, cancellation, job_names, queue};
 use crate::models::fairness;
 use crate::models::transfer::file_sender::FileSender;
 use crate::planning::forecast::Spending;
 use crate::view::View;
 use crate::{catalogue, notifications, projects, studies, submission};
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ReplyStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The result of a gRPC call.
 type Reply<T> = Result<Response<T>, Status>;
@@ -55,45 +55,45 @@ pub struct ControlService {
     /// The key that signs the audit log.
     pub identity: Arc<Identity>,
     /// Whether a service runs that carries out jobs.
-    pub served: Served,
+    pub location: ServiceLocation,
 }
 
 /// The location of the service that runs submitted jobs.
 #[derive(Clone)]
-pub enum Served {
+pub enum ServiceLocation {
     /// The service runs in this process and is woken immediately.
-    Here {
+    InProcess {
         /// The certificates and members that the service accepts.
         trust: Arc<Trust>,
         /// Tells the hub that a job was submitted, or access requested.
         submitted: Arc<Notify>,
     },
     /// The service runs in another process, which polls the store.
-    Elsewhere,
+    OtherProcess,
     /// No service is running until `aggregator serve` starts one.
-    NotYet,
+    NotRunning,
 }
 
 impl ControlService {
     /// Creates the control service for a command that opens the state directly, whether or not a daemon is running.
-    pub async fn beside(dir: &DataDir) -> anyhow::Result<Self> {
+    pub async fn standalone(dir: &DataDir) -> anyhow::Result<Self> {
         let config = dir.config()?;
         Ok(Self {
             store: dir.store().await?,
             portal: config.portal.as_ref().map(|portal| portal.address(&config.hosts)),
             identity: Arc::new(dir.identity()?),
-            served: match running::service(dir)? {
-                Some(_) => Served::Elsewhere,
-                None => Served::NotYet,
+            location: match running::find_service(dir)? {
+                Some(_) => ServiceLocation::OtherProcess,
+                None => ServiceLocation::NotRunning,
             },
             dir: dir.clone(),
         })
     }
 }
 
-impl Served {
-    fn look(&self) {
-        if let Self::Here { submitted, .. } = self {
+impl ServiceLocation {
+    fn wake_scheduler(&self) {
+        if let Self::InProcess { submitted, .. } = self {
             submitted.notify_one();
         }
     }
@@ -101,72 +101,72 @@ impl Served {
 
 #[tonic::async_trait]
 impl Control for ControlService {
-    type ListJobsStream = Answers<v1::JobReport>;
-    type ListAgenciesStream = Answers<v1::AgencyReport>;
-    type FetchModelStream = Answers<v1::FileChunk>;
-    type FetchReleaseStream = Answers<v1::FileChunk>;
-    type FetchEvidenceStream = Answers<v1::FileChunk>;
-    type SearchCatalogueStream = Answers<v1::CatalogueEntry>;
-    type ListStudiesStream = Answers<v1::StudyReport>;
-    type ListProjectsStream = Answers<v1::ProjectReport>;
+    type ListJobsStream = ReplyStream<v1::JobReport>;
+    type ListAgenciesStream = ReplyStream<v1::AgencyReport>;
+    type FetchModelStream = ReplyStream<v1::FileChunk>;
+    type FetchReleaseStream = ReplyStream<v1::FileChunk>;
+    type FetchEvidenceStream = ReplyStream<v1::FileChunk>;
+    type SearchCatalogueStream = ReplyStream<v1::CatalogueEntry>;
+    type ListStudiesStream = ReplyStream<v1::StudyReport>;
+    type ListProjectsStream = ReplyStream<v1::ProjectReport>;
 
     async fn submit_job(
         &self,
         request: Request<v1::SubmitJobRequest>,
     ) -> Reply<v1::SubmitJobReply> {
-        let (caller, ask): (_, SubmitJob) = read(request)?;
-        let job_toml = ask.open_job_toml.as_ref().unwrap_or(&ask.job_toml);
+        let (caller, parsed): (_, SubmitJob) = parse_request(request)?;
+        let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
         let mut spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
-        if ask.open_job_toml.is_none() {
+        if parsed.open_job_toml.is_none() {
             // An older client verifies answers and evidence itself, and cannot read manifest version 13.
             spec.secure_aggregation.keep_attempts_of_version_12();
         }
-        let from_job = ask.from_job.as_ref().map(JobName::as_str);
+        let from_job = parsed.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
-        if caller.own_only().is_some() {
-            submission::check_room(&self.store, &submitter).await?;
+        if caller.required_owner().is_some() {
+            submission::check_queue_quota(&self.store, &submitter).await?;
         }
         let mut done = submission::submit(&self.store, &spec, from_job, &submitter, &actor).await?;
-        self.served.look();
+        self.location.wake_scheduler();
         // The job is queued already, so a failure to describe its status is ignored.
-        done.notes.extend(match self.served {
-            Served::NotYet => {
+        done.notes.extend(match self.location {
+            ServiceLocation::NotRunning => {
                 vec!["note: the job waits until the service runs (`aggregator serve`)".to_owned()]
             }
-            _ => arrange::first_words(&self.view(&caller), &done.id).await.unwrap_or_default(),
+            _ => queue::initial_status(&self.view(&caller), &done.id).await.unwrap_or_default(),
         });
         let job = JobName::parse("submitted.job", done.id).map_err(malformed)?;
         let clip = |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
-        let (default_notes, notes) = match ask.open_job_toml {
+        let (default_notes, notes) = match parsed.open_job_toml {
             Some(_) => (Some(clip(&done.default_notes)), clip(&done.notes)),
             // An older client reads only one list.
             None => (None, clip(&[done.default_notes, done.notes].concat())),
         };
-        Ok(Response::new(Submitted { job, notes, default_notes }.into()))
+        Ok(Response::new(SubmissionReply { job, notes, default_notes }.into()))
     }
 
     async fn list_jobs(
         &self,
         request: Request<v1::ListJobsRequest>,
     ) -> Reply<Self::ListJobsStream> {
-        let view = self.view(&Caller::of(&request)?);
-        let statuses = arrange::statuses(&view).await?;
-        reports(&statuses.iter().map(job_report).collect::<Result<Vec<_>, _>>()?, |json| {
+        let view = self.view(&Caller::from_request(&request)?);
+        let statuses = queue::statuses(&view).await?;
+        stream_reports(&statuses.iter().map(job_report).collect::<Result<Vec<_>, _>>()?, |json| {
             v1::JobReport { json }
         })
     }
 
     async fn job_status(&self, request: Request<v1::JobRequest>) -> Reply<v1::JobReport> {
-        let (caller, id): (_, JobName) = read(request)?;
+        let (caller, id): (_, JobName) = parse_request(request)?;
         let status = fairness::status(&self.store, id.as_str(), caller.member()).await?;
         Ok(Response::new(v1::JobReport { json: json(&job_report(&status)?)? }))
     }
 
     async fn cancel_job(&self, request: Request<v1::JobRequest>) -> Reply<v1::CancelJobReply> {
-        let (caller, id): (_, JobName) = read(request)?;
+        let (caller, id): (_, JobName) = parse_request(request)?;
         let who = caller.member().map_or_else(|| "the operator".to_owned(), Member::to_string);
-        let (own_only, actor) = (caller.own_only(), self.actor(&caller));
-        cancellation::cancel(&self.store, id.as_str(), &who, own_only, &actor).await?;
+        let (required_owner, actor) = (caller.required_owner(), self.actor(&caller));
+        cancellation::cancel(&self.store, id.as_str(), &who, required_owner, &actor).await?;
         Ok(Response::new(v1::CancelJobReply {}))
     }
 
@@ -175,14 +175,14 @@ impl Control for ControlService {
         _: Request<v1::ListAgenciesRequest>,
     ) -> Reply<Self::ListAgenciesStream> {
         let agencies = agencies::all(&self.store).await?;
-        Ok(answers(agencies.into_iter().map(Into::into).collect()))
+        Ok(stream_items(agencies.into_iter().map(Into::into).collect()))
     }
 
     async fn issue_token(
         &self,
         request: Request<v1::IssueTokenRequest>,
     ) -> Reply<v1::IssueTokenReply> {
-        let (caller, ask): (_, IssueToken) = read(request)?;
+        let (caller, ask): (_, IssueToken) = parse_request(request)?;
         if matches!(ask.member, Member::Person(Role::Operator, _)) && caller.member().is_some() {
             // Otherwise one stolen operator certificate could be turned into permanent access.
             return Err(Status::permission_denied(
@@ -191,10 +191,10 @@ impl Control for ControlService {
             ));
         }
         // Reload the authorities, because the service may not have noticed a rotation yet.
-        let authorities = Authorities::load(&self.dir).map_err(unusable)?;
+        let authorities = Authorities::load(&self.dir).map_err(data_dir_error)?;
         let authority = authorities.serving().fingerprint();
         let actor = self.actor(&caller);
-        let notes = admission::earlier_holder(&self.store, &ask.member).await?;
+        let notes = admission::name_reuse_warnings(&self.store, &ask.member).await?;
         let token =
             admission::issue_token(&self.store, authority, &ask.member, ask.valid_hours, &actor);
         let token = Zeroizing::new(token.await?.to_string());
@@ -203,14 +203,14 @@ impl Control for ControlService {
     }
 
     async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Reply<v1::RevokeReply> {
-        let (caller, what): (_, Revoke) = read(request)?;
+        let (caller, what): (_, Revoke) = parse_request(request)?;
         let revoked = admission::revoke(&self.store, &what, &self.actor(&caller)).await?;
         tracing::info!(%caller, "a member or certificate was revoked");
-        if let Served::Here { trust, .. } = &self.served {
+        if let ServiceLocation::InProcess { trust, .. } = &self.location {
             trust.refresh(&self.store).await;
         }
         // Notify the agencies immediately.
-        self.served.look();
+        self.location.wake_scheduler();
         Ok(Response::new(revoked.into()))
     }
 
@@ -218,27 +218,29 @@ impl Control for ControlService {
         &self,
         request: Request<v1::OpenPortalRequest>,
     ) -> Reply<v1::OpenPortalReply> {
-        let caller = Caller::of(&request)?;
+        let caller = Caller::from_request(&request)?;
         let member = caller.member().ok_or_else(|| {
             Status::failed_precondition("`aggregator role link` creates links on this machine")
         })?;
         let (address, actor) = (self.portal.as_deref(), self.actor(&caller));
-        let link = links::make(&self.store, address, member, links::AT_ONCE, &actor).await?;
+        let link =
+            links::issue_link(&self.store, address, member, links::IMMEDIATE_VALIDITY, &actor)
+                .await?;
         Ok(Response::new(link.into()))
     }
 
     async fn fetch_model(&self, request: Request<v1::JobRequest>) -> Reply<Self::FetchModelStream> {
-        let (caller, job) = self.job_for(request).await?;
+        let (caller, job) = self.authorise_results(request).await?;
         let (_, files) = crate::models::export::model(&self.store, &job, &caller.submitter())
             .await
-            .map_err(stays)?;
-        self.note(&caller, Act::ModelExported { job: job.id.clone() }).await?;
-        Ok(pieces(files))
+            .map_err(export_error)?;
+        self.log_event(&caller, AuditEvent::ModelExported { job: job.id.clone() }).await?;
+        Ok(stream_files(files))
     }
 
     async fn show_lineage(&self, request: Request<v1::LineageRequest>) -> Reply<v1::LineageReport> {
-        let (caller, traced) = read(request)?;
-        let json = crate::models::lineage::message(&self.view(&caller), &traced).await?;
+        let (caller, traced) = parse_request(request)?;
+        let json = crate::models::lineage::report_for_api(&self.view(&caller), &traced).await?;
         Ok(Response::new(v1::LineageReport { json }))
     }
 
@@ -246,21 +248,21 @@ impl Control for ControlService {
         &self,
         request: Request<v1::JobRequest>,
     ) -> Reply<Self::FetchReleaseStream> {
-        let (caller, job) = self.job_for(request).await?;
+        let (caller, job) = self.authorise_results(request).await?;
         let (to, identity, key) =
             (caller.submitter(), self.identity.clone(), self.dir.release_key());
         let files = crate::models::signed_release::files(&self.store, &job, &to, &key, identity)
             .await
-            .map_err(stays)?;
-        self.note(&caller, Act::ModelExported { job: job.id.clone() }).await?;
-        Ok(pieces(files))
+            .map_err(export_error)?;
+        self.log_event(&caller, AuditEvent::ModelExported { job: job.id.clone() }).await?;
+        Ok(stream_files(files))
     }
 
     async fn waive_model(
         &self,
         request: Request<v1::WaiveModelRequest>,
     ) -> Reply<v1::WaiveModelReply> {
-        let (caller, WaiveModel { job, reason }) = read(request)?;
+        let (caller, WaiveModel { job, reason }) = parse_request(request)?;
         let (who, actor) = (caller.member(), self.actor(&caller));
         fairness::gate::waive(&self.store, job.as_str(), reason.as_str(), who, &actor).await?;
         Ok(Response::new(v1::WaiveModelReply {}))
@@ -270,9 +272,9 @@ impl Control for ControlService {
         &self,
         request: Request<v1::JobRequest>,
     ) -> Reply<Self::FetchEvidenceStream> {
-        let (caller, job) = self.job_for(request).await?;
+        let (caller, job) = self.authorise_results(request).await?;
         if matches!(caller, Caller::Member(Member::Person(Role::Researcher, _)))
-            && !job.spec().map_err(OperationError::from)?.is_question()
+            && !job.spec().map_err(OperationError::from)?.is_query()
         {
             let problem = format!(
                 "job {} trains a model: its evidence is for an operator or an auditor, so that a job's author is not \
@@ -281,19 +283,20 @@ impl Control for ControlService {
             );
             return Err(Status::permission_denied(problem));
         }
-        let files = crate::models::export::evidence(&self.store, &job).await.map_err(stays)?;
-        self.note(&caller, Act::EvidenceGiven { job: job.id.clone() }).await?;
-        Ok(pieces(files))
+        let files =
+            crate::models::export::evidence(&self.store, &job).await.map_err(export_error)?;
+        self.log_event(&caller, AuditEvent::EvidenceGiven { job: job.id.clone() }).await?;
+        Ok(stream_files(files))
     }
 
     async fn arrange_job(
         &self,
         request: Request<v1::ArrangeJobRequest>,
     ) -> Reply<v1::ArrangeJobReply> {
-        let (caller, ask): (_, ArrangeJob) = read(request)?;
-        let (own_only, actor) = (caller.own_only(), self.actor(&caller));
-        let job = ask.job.as_str();
-        arrange::arrange(&self.store, job, ask.arrangement, own_only, &actor).await?;
+        let (caller, parsed): (_, ArrangeJob) = parse_request(request)?;
+        let (required_owner, actor) = (caller.required_owner(), self.actor(&caller));
+        let job = parsed.job.as_str();
+        queue::arrange_job(&self.store, job, parsed.arrangement, required_owner, &actor).await?;
         Ok(Response::new(v1::ArrangeJobReply {}))
     }
 
@@ -301,27 +304,28 @@ impl Control for ControlService {
         &self,
         request: Request<v1::CatalogueRequest>,
     ) -> Reply<Self::SearchCatalogueStream> {
-        let (caller, wanted) = read(request)?;
+        let (caller, wanted) = parse_request(request)?;
         let found = catalogue::find(&self.view(&caller), &wanted).await?;
-        Ok(answers(found.into_iter().map(|entry| entry.report.into()).collect()))
+        Ok(stream_items(found.into_iter().map(|entry| entry.report.into()).collect()))
     }
 
     async fn request_access(&self, request: Request<v1::AccessRequest>) -> Reply<v1::AccessReply> {
-        let (caller, ask): (_, RequestAccess) = read(request)?;
+        let (caller, parsed): (_, RequestAccess) = parse_request(request)?;
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
         let mut done =
-            submission::request_study(&self.store, &ask.study_toml, &submitter, &actor).await?;
-        self.served.look();
-        if matches!(self.served, Served::NotYet) {
-            let note = "note: agencies receive the study when the service runs (`aggregator serve`)";
-            done.notes.push(note.to_owned());
+            submission::request_study(&self.store, &parsed.study_toml, &submitter, &actor).await?;
+        self.location.wake_scheduler();
+        if matches!(self.location, ServiceLocation::NotRunning) {
+            let note =
+                "note: agencies receive the study when the service runs (`aggregator serve`)";
+            done.submission_notes.push(note.to_owned());
         }
-        let notes = done.notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
+        let notes = done.submission_notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
         Ok(Response::new(AccessRequested { study: done.hash.0, notes }.into()))
     }
 
     async fn close_study(&self, request: Request<v1::CloseStudyRequest>) -> Reply<v1::AccessReply> {
-        let (caller, CloseStudy { study }) = read(request)?;
+        let (caller, CloseStudy { study }) = parse_request(request)?;
         let (who, actor) = (caller.submitter(), self.actor(&caller));
         let (_, notes) = studies::close(&self.store, &hex::encode(study), &who, &actor).await?;
         let notes = notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
@@ -332,7 +336,7 @@ impl Control for ControlService {
         &self,
         request: Request<v1::ListStudiesRequest>,
     ) -> Reply<Self::ListStudiesStream> {
-        let view = self.view(&Caller::of(&request)?);
+        let view = self.view(&Caller::from_request(&request)?);
         let (wanted, mut all) = (hex::encode(request.into_inner().spending_of), Vec::new());
         for status in studies::all(&view).await? {
             let mut report = v1::StudyReport { json: json(&status)?, ..Default::default() };
@@ -342,14 +346,14 @@ impl Control for ControlService {
             }
             all.push(report);
         }
-        Ok(answers(all))
+        Ok(stream_items(all))
     }
 
     async fn notifications(
         &self,
         request: Request<v1::NotificationsRequest>,
     ) -> Reply<v1::NotificationsReply> {
-        let (caller, change) = read(request)?;
+        let (caller, change) = parse_request(request)?;
         let (member, has_mailer) =
             (caller.submitter(), self.dir.config().is_ok_and(|own| own.mail.is_some()));
         notifications::change(&self.store, has_mailer, &member, change).await?;
@@ -363,18 +367,18 @@ impl Control for ControlService {
         &self,
         request: Request<v1::ListProjectsRequest>,
     ) -> Reply<Self::ListProjectsStream> {
-        let view = self.view(&Caller::of(&request)?);
-        reports(&projects::all(&view).await?, |json| v1::ProjectReport { json })
+        let view = self.view(&Caller::from_request(&request)?);
+        stream_reports(&projects::all(&view).await?, |json| v1::ProjectReport { json })
     }
 
     async fn change_project(
         &self,
         request: Request<v1::ChangeProjectRequest>,
     ) -> Reply<v1::ChangeProjectReply> {
-        let (caller, change): (_, ProjectChange) = read(request)?;
+        let (caller, change): (_, ProjectChange) = parse_request(request)?;
         let (who, actor) = (caller.submitter(), self.actor(&caller));
         let notes = projects::change(&self.store, change, &who, &actor).await?;
-        self.served.look();
+        self.location.wake_scheduler();
         let notes = notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
         Ok(Response::new(ProjectChanged { notes }.into()))
     }
@@ -386,21 +390,21 @@ impl ControlService {
     }
 
     fn view(&self, caller: &Caller) -> View {
-        View::of_caller(&self.store, caller.member())
+        View::for_caller(&self.store, caller.member())
     }
 
-    async fn note(&self, caller: &Caller, act: Act) -> Result<(), Status> {
-        let noted = self.actor(caller).note(&self.store, act).await;
+    async fn log_event(&self, caller: &Caller, event: AuditEvent) -> Result<(), Status> {
+        let noted = self.actor(caller).log_event(&self.store, event).await;
         Ok(noted.map_err(OperationError::from)?)
     }
 
     /// Returns the caller and the requested job, after checking that the caller may access its results.
-    async fn job_for(
+    async fn authorise_results(
         &self,
         request: Request<v1::JobRequest>,
     ) -> Result<(Caller, StoredJob), Status> {
-        let (caller, id): (_, JobName) = read(request)?;
-        let job = job_names::named(&self.view(&caller), id.as_str()).await?;
+        let (caller, id): (_, JobName) = parse_request(request)?;
+        let job = job_names::resolve_job(&self.view(&caller), id.as_str()).await?;
         if let Some(member) = caller.member() {
             studies::check_results(&self.store, &job, member).await?;
         }
@@ -425,7 +429,7 @@ impl From<OperationError> for Status {
     }
 }
 
-fn unusable(error: anyhow::Error) -> Status {
+fn data_dir_error(error: anyhow::Error) -> Status {
     Status::unavailable(format!("the aggregator's own files: {error:#}"))
 }
 
@@ -434,8 +438,10 @@ fn malformed(error: impl Display) -> Status {
 }
 
 /// Identifies the caller and parses the request.
-fn read<M, T: TryFrom<M, Error: Display>>(request: Request<M>) -> Result<(Caller, T), Status> {
-    Ok((Caller::of(&request)?, T::try_from(request.into_inner()).map_err(malformed)?))
+fn parse_request<M, T: TryFrom<M, Error: Display>>(
+    request: Request<M>,
+) -> Result<(Caller, T), Status> {
+    Ok((Caller::from_request(&request)?, T::try_from(request.into_inner()).map_err(malformed)?))
 }
 
 /// Replaces the store's own message, which has the object's path and is longer than a client shows.
@@ -443,7 +449,7 @@ const LOST_OBJECT: &str =
     "a stored object of this job is lost: ask an operator to run `aggregator store check`";
 
 /// Converts an export failure into a gRPC status.
-fn stays(error: anyhow::Error) -> Status {
+fn export_error(error: anyhow::Error) -> Status {
     if let Some(tributary_store::StoreError::BadObject { .. }) = error.downcast_ref() {
         tracing::error!("an export failed: {error:#}");
         return Status::failed_precondition(LOST_OBJECT);
@@ -460,19 +466,19 @@ fn job_report(status: &JobStatus) -> Result<serde_json::Value, Status> {
 }
 
 /// Streams each item as JSON in a separate message.
-fn reports<M: Send + 'static>(
+fn stream_reports<M: Send + 'static>(
     all: &[impl Serialize],
     report: fn(String) -> M,
-) -> Reply<Answers<M>> {
-    Ok(answers(all.iter().map(|one| json(one).map(report)).collect::<Result<_, _>>()?))
+) -> Reply<ReplyStream<M>> {
+    Ok(stream_items(all.iter().map(|one| json(one).map(report)).collect::<Result<_, _>>()?))
 }
 
-fn answers<T: Send + 'static>(all: Vec<T>) -> Response<Answers<T>> {
+fn stream_items<T: Send + 'static>(all: Vec<T>) -> Response<ReplyStream<T>> {
     Response::new(Box::pin(tokio_stream::iter(all).map(Ok)))
 }
 
 /// Streams files in chunks, at the pace of the connection.
-fn pieces(files: FileSender) -> Response<Answers<v1::FileChunk>> {
+fn stream_files(files: FileSender) -> Response<ReplyStream<v1::FileChunk>> {
     let send = |piece: anyhow::Result<FileChunk>| -> Result<v1::FileChunk, Status> {
         piece.map(v1::FileChunk::from).map_err(|error| {
             tracing::error!("a download failed: {error:#}");
@@ -480,7 +486,9 @@ fn pieces(files: FileSender) -> Response<Answers<v1::FileChunk>> {
                 Some(tributary_store::StoreError::BadObject { .. }) => {
                     Status::data_loss(LOST_OBJECT)
                 }
-                _ => Status::unavailable("the aggregator cannot read the remaining data; try again later"),
+                _ => Status::unavailable(
+                    "the aggregator cannot read the remaining data; try again later",
+                ),
             }
         })
     };

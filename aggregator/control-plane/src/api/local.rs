@@ -16,22 +16,22 @@ use crate::api::control::ControlService;
 use crate::data_dir::DataDir;
 
 /// Buffer size in bytes of the pipe between a command and its in-process service.
-const PIPE: usize = 1 << 20;
+const PIPE_BYTES: usize = 1 << 20;
 
 /// Starts a control service in this process and connects to it.
 ///
 /// # Errors
 /// If the state cannot be opened.
-pub async fn within(dir: &DataDir) -> anyhow::Result<Channel> {
-    let control = ControlService::beside(dir).await?;
-    let (ours, theirs) = tokio::io::duplex(PIPE);
-    let service = control_server(control, named);
-    let incoming = tokio_stream::once(std::io::Result::Ok(theirs));
+pub async fn connect_in_process(dir: &DataDir) -> anyhow::Result<Channel> {
+    let control = ControlService::standalone(dir).await?;
+    let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
+    let service = control_server(control, attach_account);
+    let incoming = tokio_stream::once(std::io::Result::Ok(server_end));
     // Ends with the command.
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
-    let mut ours: Option<DuplexStream> = Some(ours);
+    let mut client_end: Option<DuplexStream> = Some(client_end);
     let connect = service_fn(move |_| {
-        let pipe = ours.take().map(TokioIo::new);
+        let pipe = client_end.take().map(TokioIo::new);
         async { pipe.ok_or_else(|| std::io::Error::other("the state was closed")) }
     });
     Ok(endpoint().connect_with_connector(connect).await?)
@@ -39,8 +39,8 @@ pub async fn within(dir: &DataDir) -> anyhow::Result<Channel> {
 
 /// Adds the caller's account to the request's extensions.
 #[expect(clippy::unnecessary_wraps, reason = "an interceptor may refuse")]
-fn named(mut request: Request<()>) -> Result<Request<()>, Status> {
-    let account = LocalAccount::of(&request);
+fn attach_account(mut request: Request<()>) -> Result<Request<()>, Status> {
+    let account = LocalAccount::from_request(&request);
     request.extensions_mut().insert(account);
     Ok(request)
 }
@@ -51,7 +51,7 @@ fn endpoint() -> Endpoint {
 }
 
 #[cfg(unix)]
-pub use socket::{Listening, reach};
+pub use socket::{ControlSocket, connect_to_socket};
 
 #[cfg(unix)]
 mod socket {
@@ -68,17 +68,17 @@ mod socket {
     const FILE: &str = "control.sock";
 
     /// The socket of a service.
-    pub struct Listening(UnixListener);
+    pub struct ControlSocket(UnixListener);
 
-    impl Listening {
+    impl ControlSocket {
         /// Binds the socket. Only the holder of the data directory's lock may call this, so an existing socket file is
         /// stale.
         ///
         /// # Errors
         /// If the socket cannot be created, for example because its path is too long.
-        pub fn begin(dir: &DataDir) -> std::io::Result<Self> {
+        pub fn bind(dir: &DataDir) -> std::io::Result<Self> {
             let path = path(dir);
-            tributary_files::if_there(std::fs::remove_file(&path))?;
+            tributary_files::if_exists(std::fs::remove_file(&path))?;
             let listener = UnixListener::bind(&path)?;
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
             Ok(Self(listener))
@@ -86,12 +86,12 @@ mod socket {
 
         /// Serves until the runtime ends.
         pub async fn serve(self, control: ControlService) {
-            let own = tributary_process::user();
+            let service_user = tributary_process::effective_uid();
             let service = control_server(control, move |request: Request<()>| {
                 let peer = request.extensions().get::<UdsConnectInfo>();
                 let user = peer.and_then(|peer| peer.peer_cred).map(|peer| peer.uid());
-                match user.filter(|user| [0, own].contains(user)) {
-                    Some(_) => named(request),
+                match user.filter(|user| [0, service_user].contains(user)) {
+                    Some(_) => attach_account(request),
                     None => Err(Status::permission_denied(
                         "commands on this machine require root or the service account: use `sudo`",
                     )),
@@ -106,7 +106,7 @@ mod socket {
     }
 
     /// Connects to the running service. Returns `None` if no service listens on the socket.
-    pub async fn reach(dir: &DataDir) -> Option<Channel> {
+    pub async fn connect_to_socket(dir: &DataDir) -> Option<Channel> {
         let path = path(dir);
         let connect = service_fn(move |_| {
             let path = path.clone();

@@ -9,7 +9,7 @@ use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use super::Entry;
 
 /// Terms that the JSON-LD context maps to the same name in the `cr:` namespace.
-const WORDS: [&str; 29] = [
+const CONTEXT_TERMS: [&str; 29] = [
     "arrayShape",
     "citeAs",
     "column",
@@ -57,7 +57,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
     put("creator", json!({"@type": "sc:Organization", "name": agency}));
     put("datePublished", json!(facts.date));
     put("version", json!(format!("{}.0.0", facts.version)));
-    put("license", json!(card.terms.words()));
+    put("license", json!(card.terms.describe()));
     let cite = format!(
         "{agency}: {}. Dataset {name}, card {} of {}.",
         card.title, facts.version, facts.date
@@ -134,7 +134,7 @@ fn escaped(name: &str) -> String {
 }
 
 fn context() -> Value {
-    let own = WORDS.iter().map(|word| ((*word).to_owned(), json!(format!("cr:{word}"))));
+    let own = CONTEXT_TERMS.iter().map(|word| ((*word).to_owned(), json!(format!("cr:{word}"))));
     let mut context: Map<String, Value> = own.collect();
     for (word, value) in [
         ("@language", json!("en")),

@@ -9,9 +9,9 @@ use tributary_job::catalogue::DatasetCard;
 use super::Entry;
 
 /// The National Archives' term for partly restricted material.
-const PARTLY: &str = "Restricted - Partly";
+const PARTLY_RESTRICTED: &str = "Restricted - Partly";
 
-const ACCESS: &str = "The records stay at the agency. Jobs over them run there if the agency allows them, and only \
+const ACCESS_NOTE: &str = "The records stay at the agency. Jobs over them run there if the agency allows them, and only \
                       sums over several agencies leave.";
 
 /// A catalogue of all datasets that have a card. `service` is the aggregator's address.
@@ -20,7 +20,7 @@ pub fn catalog(entries: &[Entry], service: &str) -> Value {
     json!({
         "@type": "Catalog",
         "title": "Datasets of a Tributary federation",
-        "description": ACCESS,
+        "description": ACCESS_NOTE,
         "conformsTo": {"@type": "Standard", "title": "DCAT-US 3.0"},
         "dataset": entries.iter().filter_map(described).collect::<Vec<_>>(),
     })
@@ -44,20 +44,20 @@ pub fn dataset(entry: &Entry, card: &DatasetCard, service: &str) -> Value {
         "description": card.description,
         "contactPoint": contact,
         "publisher": {"@type": "Organization", "name": agency},
-        "accessRights": ACCESS,
-        "rights": [card.terms.words()],
+        "accessRights": ACCESS_NOTE,
+        "rights": [card.terms.describe()],
         "versionNotes": version,
         "distribution": [distribution(entry, card, &contact, service)],
     });
     let history = [&card.collected, &card.changed];
     let history: Vec<&String> = history.into_iter().filter(|text| !text.is_empty()).collect();
-    for (field, value, is_there) in [
+    for (field, value, is_present) in [
         ("keyword", json!(card.keywords), !card.keywords.is_empty()),
         ("temporal", json!([period(&card.period)]), !card.period.is_empty()),
         ("provenance", json!(history), !history.is_empty()),
         ("scopeNote", json!(card.limits), !card.limits.is_empty()),
     ] {
-        if is_there && let Some(fields) = out.as_object_mut() {
+        if is_present && let Some(fields) = out.as_object_mut() {
             fields.insert(field.to_owned(), value);
         }
     }
@@ -77,7 +77,7 @@ fn distribution(entry: &Entry, card: &DatasetCard, contact: &Value, service: &st
     let uses = card.terms.uses().into_iter().map(|one| {
         json!({
             "@type": "UseRestriction",
-            "restrictionStatus": if one.code == "NRES" { "Unrestricted" } else { PARTLY },
+            "restrictionStatus": if one.code == "NRES" { "Unrestricted" } else { PARTLY_RESTRICTED },
             "specificRestriction": {
                 "@type": "Concept",
                 "prefLabel": one.words,
@@ -93,8 +93,8 @@ fn distribution(entry: &Entry, card: &DatasetCard, contact: &Value, service: &st
         "accessURL": service,
         "accessRestriction": [{
             "@type": "AccessRestriction",
-            "restrictionStatus": PARTLY,
-            "restrictionNote": ACCESS,
+            "restrictionStatus": PARTLY_RESTRICTED,
+            "restrictionNote": ACCESS_NOTE,
         }],
         "useRestriction": uses.collect::<Vec<_>>(),
         "accessService": [{

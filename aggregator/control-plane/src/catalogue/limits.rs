@@ -45,7 +45,7 @@ impl VisibleLimits {
             let is_shared = remaining.is_some_and(|remaining| remaining.is_shared);
             let may_pay = |project: &Project| {
                 let mut datasets = project.datasets.iter();
-                datasets.any(|own| (is_shared || own == dataset) && project.has(agency, own))
+                datasets.any(|own| (is_shared || own == dataset) && project.covers(agency, own))
             };
             if self.unseen_projects.iter().any(may_pay) {
                 *remaining = None;

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tributary_job::catalogue::{DatasetCard, Limits, card_digest};
 use tributary_secagg::VerifyingKey;
-use tributary_store::Offered;
-use tributary_wire::control::{CatalogueEntry, Wanted};
+use tributary_store::OfferedDataset;
+use tributary_wire::control::{CatalogueEntry, CatalogueSearch};
 
 use self::limits::VisibleLimits;
 use crate::error::OperationError;
@@ -39,22 +39,22 @@ pub struct Entry {
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a dataset that is not on offer.
-pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationError> {
+pub async fn find(view: &View, wanted: &CatalogueSearch) -> Result<Vec<Entry>, OperationError> {
     // The semaphore is never closed, so this cannot fail.
-    let _turn = SEARCHES.acquire().await;
+    let _permit = SEARCHES.acquire().await;
     let mut all = view.offered().await?;
     let entry = entry_reader(view).await?;
     match wanted {
-        Wanted::Words(words) => {
+        CatalogueSearch::Words(words) => {
             let words = words.clone();
             let search = move || {
                 let entries: Vec<Entry> = all.into_iter().filter_map(entry).collect();
-                search::sorted(entries, words.as_str())
+                search::rank_entries(entries, words.as_str())
             };
             let found = tokio::task::spawn_blocking(search).await;
             found.map_err(|error| OperationError::Refused(error.to_string()))
         }
-        Wanted::Dataset(agency, dataset) => {
+        CatalogueSearch::Dataset(agency, dataset) => {
             all.retain(|o| o.agency == agency.as_str() && o.dataset == dataset.as_str());
             let entries: Vec<Entry> = all.into_iter().filter_map(entry).collect();
             if entries.is_empty() {
@@ -72,14 +72,14 @@ pub async fn find(view: &View, wanted: &Wanted) -> Result<Vec<Entry>, OperationE
 /// # Errors
 /// From the store.
 pub async fn all(view: &View) -> Result<Vec<Entry>, OperationError> {
-    find(view, &Wanted::Words(Default::default())).await
+    find(view, &CatalogueSearch::Words(Default::default())).await
 }
 
 /// The entries of one dataset at all agencies, by agency.
 ///
 /// # Errors
 /// From the store.
-pub async fn of_dataset(view: &View, dataset: &str) -> Result<Vec<Entry>, OperationError> {
+pub async fn dataset_entries(view: &View, dataset: &str) -> Result<Vec<Entry>, OperationError> {
     let offered = view.offered().await?.into_iter().filter(|offer| offer.dataset == dataset);
     Ok(offered.filter_map(entry_reader(view).await?).collect())
 }
@@ -87,18 +87,18 @@ pub async fn of_dataset(view: &View, dataset: &str) -> Result<Vec<Entry>, Operat
 /// Returns a function that adds its agency's presence and limits to an offer.
 async fn entry_reader(
     view: &View,
-) -> Result<impl Fn(Offered) -> Option<Entry> + use<>, OperationError> {
+) -> Result<impl Fn(OfferedDataset) -> Option<Entry> + use<>, OperationError> {
     let connected = view.store().connected().await?.into_iter().map(|connected| connected.agency);
     let connected: BTreeSet<String> = connected.collect();
     let limits = VisibleLimits::read(view).await?;
-    Ok(move |offered: Offered| {
+    Ok(move |offered: OfferedDataset| {
         let away = !connected.contains(&offered.agency);
         entry(offered, away, &limits)
     })
 }
 
-fn entry(offered: Offered, away: bool, limits: &VisibleLimits) -> Option<Entry> {
-    Some(Entry::read(CatalogueEntry {
+fn entry(offered: OfferedDataset, away: bool, limits: &VisibleLimits) -> Option<Entry> {
+    Some(Entry::from_report(CatalogueEntry {
         limits: limits.of_dataset(&offered.agency, &offered.dataset),
         agency: offered.agency.parse().ok()?,
         dataset: offered.dataset.parse().ok()?,
@@ -111,12 +111,13 @@ fn entry(offered: Offered, away: bool, limits: &VisibleLimits) -> Option<Entry> 
 
 impl Entry {
     /// Verifies and parses an entry's card. `card` is `None` if it is invalid.
-    pub fn read(report: CatalogueEntry) -> Self {
+    pub fn from_report(report: CatalogueEntry) -> Self {
         let (agency, dataset) = (report.agency.as_str(), report.dataset.as_str());
         let key = VerifyingKey(report.signing_key);
         let card = report.card.as_ref();
-        let card =
-            card.and_then(|(text, signature)| check((agency, dataset), &key, text, signature).ok());
+        let card = card.and_then(|(text, signature)| {
+            verify_card((agency, dataset), &key, text, signature).ok()
+        });
         Self { report, card }
     }
 
@@ -145,10 +146,10 @@ impl Entry {
     }
 
     /// Whether the entry is a possible result of this search.
-    pub fn answers(&self, wanted: &Wanted) -> bool {
+    pub fn matches(&self, wanted: &CatalogueSearch) -> bool {
         match wanted {
-            Wanted::Words(_) => true,
-            Wanted::Dataset(agency, dataset) => {
+            CatalogueSearch::Words(_) => true,
+            CatalogueSearch::Dataset(agency, dataset) => {
                 (&self.report.agency, &self.report.dataset) == (agency, dataset)
             }
         }
@@ -164,7 +165,7 @@ impl Entry {
 ///
 /// # Errors
 /// With a description of the problem, which may quote the untrusted card.
-pub fn check(
+pub fn verify_card(
     (agency, dataset): (&str, &str),
     key: &VerifyingKey,
     text: &[u8],

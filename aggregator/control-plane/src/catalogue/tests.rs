@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use tributary_secagg::Identity;
-use tributary_store::{Connected, Offer, SignedCard};
+use tributary_store::{ConnectedAgency, Offer, SignedCard};
 
 use super::*;
 use crate::fixtures::catalogue::*;
@@ -12,12 +12,12 @@ use crate::studies::{StudyStatus, catalogue_text as text};
 /// An entry with a card of this text, or with none.
 fn entry(agency: &str, dataset: &str, text: Option<&str>) -> Entry {
     let key = Identity::generate().unwrap();
-    Entry::read(CatalogueEntry {
+    Entry::from_report(CatalogueEntry {
         agency: agency.parse().unwrap(),
         dataset: dataset.parse().unwrap(),
         declared_records: 26_000,
         signing_key: key.verifying_key().0,
-        card: text.map(|text| signed(&key, &written(text, agency, dataset))),
+        card: text.map(|text| sign_card(&key, &parse_card(text, agency, dataset))),
         away: false,
         limits: None,
     })
@@ -26,9 +26,9 @@ fn entry(agency: &str, dataset: &str, text: Option<&str>) -> Entry {
 #[test]
 fn another_dataset_is_no_answer() {
     let entry = entry("cdc", "flights", None);
-    let wanted = |name: &str| Wanted::dataset(name).unwrap();
-    assert!(entry.answers(&wanted("cdc/flights")));
-    assert!(!entry.answers(&wanted("va/flights")) && !entry.answers(&wanted("cdc/trains")));
+    let wanted = |name: &str| CatalogueSearch::parse_dataset(name).unwrap();
+    assert!(entry.matches(&wanted("cdc/flights")));
+    assert!(!entry.matches(&wanted("va/flights")) && !entry.matches(&wanted("cdc/trains")));
 }
 
 fn names(entries: Vec<Entry>) -> Vec<String> {
@@ -53,7 +53,7 @@ fn a_title_counts_more_than_a_keyword_a_column_and_a_text() {
             entry("none", "d", None),
         ]
     };
-    let found = |words: &str| names(search::sorted(entries(), words));
+    let found = |words: &str| names(search::rank_entries(entries(), words));
     assert_eq!(found("delay"), ["title/d", "keyword/d", "column/d", "text/d"]);
     assert_eq!(found("DELAY train"), ["title/d", "column/d", "text/d"], "all words");
     assert_eq!(found("elay"), [""; 0], "from the beginning of a word");
@@ -64,7 +64,7 @@ fn a_title_counts_more_than_a_keyword_a_column_and_a_text() {
 #[test]
 fn people_see_agencies_terms_and_columns_and_nothing_that_is_hidden() {
     let both = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", None)];
-    let shown = tributary_render::in_lines(&text::list(&both, "delay", &[]));
+    let shown = tributary_render::format_sections(&text::list(&both, "delay", &[]));
     for line in [
         "flights  2 agencies, 52,000 records: Departures of 2013\n",
         "  agencies  cdc, va\n",
@@ -76,7 +76,7 @@ fn people_see_agencies_terms_and_columns_and_nothing_that_is_hidden() {
     // One agency's dataset is never shown under another agency's title.
     let other = CARD.replace("Departures of 2013", "Flights of Virginia");
     let differ = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", Some(&other))];
-    let shown = tributary_render::in_lines(&text::list(&differ, "", &[]));
+    let shown = tributary_render::format_sections(&text::list(&differ, "", &[]));
     for line in [
         "flights  2 agencies, 52,000 records\n",
         "  title     Departures of 2013 (cdc)\n",
@@ -84,7 +84,10 @@ fn people_see_agencies_terms_and_columns_and_nothing_that_is_hidden() {
     ] {
         assert!(shown.contains(line), "{line}{shown}");
     }
-    assert!(text::nothing(" ").contains("offers a dataset yet") && text::nothing("a").contains("fewer words"));
+    assert!(
+        text::no_results_message(" ").contains("offers a dataset yet")
+            && text::no_results_message("a").contains("fewer words")
+    );
     let shown = text::card(&both[0]).to_string();
     for line in [
         "cdc/flights: Departures of 2013\n",
@@ -105,10 +108,11 @@ fn people_see_agencies_terms_and_columns_and_nothing_that_is_hidden() {
 #[test]
 fn a_reader_sees_own_studies_beside_the_datasets() {
     let (entry, own) = (entry("cdc", "flights", Some(CARD)), [approved(&["cdc", "va"])]);
-    let access = |own: &[StudyStatus]| text::access(&entry, own);
+    let access = |own: &[StudyStatus]| text::describe_access(&entry, own);
     assert!(access(&[]).unwrap().starts_with("no study yet"), "its terms have a condition");
     assert_eq!(access(&own).unwrap(), "study 777777777777: approved until 2096-10-02 07:06 UTC");
-    let shown = tributary_render::in_lines(&text::list(std::slice::from_ref(&entry), "", &own));
+    let shown =
+        tributary_render::format_sections(&text::list(std::slice::from_ref(&entry), "", &own));
     let line = "  you       study 777777777777: approved by 2 of 3; ends 2999-01-01\n";
     assert!(shown.contains(line), "{shown}");
 }
@@ -116,33 +120,35 @@ fn a_reader_sees_own_studies_beside_the_datasets() {
 #[test]
 fn a_card_counts_with_its_agencys_signature_alone() {
     let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
-    let (text, signature) = published(&key, "nih", "flights");
+    let (text, signature) = published_card(&key, "nih", "flights");
     let (about, public) = (("nih", "flights"), key.verifying_key());
-    assert!(check(about, &public, &text, &signature).is_ok());
-    assert!(check(about, &other.verifying_key(), &text, &signature).is_err());
+    assert!(verify_card(about, &public, &text, &signature).is_ok());
+    assert!(verify_card(about, &other.verifying_key(), &text, &signature).is_err());
     assert!(
-        check(("va", "flights"), &public, &text, &signature).unwrap_err().contains("nih/flights")
+        verify_card(("va", "flights"), &public, &text, &signature)
+            .unwrap_err()
+            .contains("nih/flights")
     );
     let changed = String::from_utf8(text).unwrap().replace("2013", "2014").into_bytes();
-    assert!(check(about, &public, &changed, &signature).is_err());
+    assert!(verify_card(about, &public, &changed, &signature).is_err());
     let mut report = entry("nih", "flights", Some(CARD)).report;
     report.card = Some((changed, signature));
-    let forged = Entry::read(report);
+    let forged = Entry::from_report(report);
     assert!(forged.is_forged() && forged.card.is_none());
 }
 
 #[tokio::test]
 async fn everybody_finds_what_is_on_offer_and_nobody_else_s() {
     let key = Identity::generate().unwrap();
-    let (_dir, store) = enrolled(&key).await;
-    let (text, signature) = published(&key, "nih", "flights");
+    let (_dir, store) = store_with_agency(&key).await;
+    let (text, signature) = published_card(&key, "nih", "flights");
     let hash = card_digest(&text).0;
     let offer = |dataset: &str, card| Offer { dataset: dataset.into(), records: 300, card };
     let offers = [offer("flights", Some(hash)), offer("toys", None)];
     store.put_offers("nih", &offers).await.unwrap();
     let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
     assert!(store.put_card("nih", "flights", &hash, &card).await.unwrap());
-    let words = |words: &str| Wanted::Words(tributary_wire::Text::clipped(words));
+    let words = |words: &str| CatalogueSearch::Words(tributary_wire::Text::clipped(words));
     assert_eq!(
         names(find(&View::whole(&store), &words("")).await.unwrap()),
         ["nih/flights", "nih/toys"]
@@ -151,13 +157,16 @@ async fn everybody_finds_what_is_on_offer_and_nobody_else_s() {
         names(find(&View::whole(&store), &words("airports")).await.unwrap()),
         ["nih/flights"]
     );
-    let toys = find(&View::whole(&store), &Wanted::dataset("nih/toys").unwrap()).await.unwrap();
+    let toys = find(&View::whole(&store), &CatalogueSearch::parse_dataset("nih/toys").unwrap())
+        .await
+        .unwrap();
     assert!(toys.len() == 1 && toys[0].card.is_none() && toys[0].report.away);
-    let session = Connected { agency: "nih".into(), since: 1, software: "0.1.0".into() };
+    let session = ConnectedAgency { agency: "nih".into(), since: 1, software: "0.1.0".into() };
     store.change_connected("", &[session], None).await.unwrap();
     assert!(!find(&View::whole(&store), &words("toys")).await.unwrap()[0].report.away);
-    let unknown =
-        find(&View::whole(&store), &Wanted::dataset("va/toys").unwrap()).await.unwrap_err();
+    let unknown = find(&View::whole(&store), &CatalogueSearch::parse_dataset("va/toys").unwrap())
+        .await
+        .unwrap_err();
     assert!(
         matches!(&unknown, OperationError::Unknown(text) if text.contains("va does not offer a dataset"))
     );

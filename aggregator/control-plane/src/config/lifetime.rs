@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 pub struct Lifetime(Duration);
 
 /// Minimum lifetime. With a shorter one, a member could not renew in time.
-const LEAST: Duration = Duration::from_secs(10);
+const MIN_LIFETIME: Duration = Duration::from_secs(10);
 /// Maximum lifetime, which public certificate authorities allowed for many years.
-const MOST: Duration = Duration::from_secs(825 * 24 * 3600);
+const MAX_LIFETIME: Duration = Duration::from_secs(825 * 24 * 3600);
 
 impl Lifetime {
     /// 30 days. A node that was offline for a week can still renew, and an undetected stolen certificate is usable for
@@ -33,7 +33,9 @@ impl FromStr for Lifetime {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let error = || {
-            format!("{text:?} is not a lifetime: use a value between 10s and 825d, as in \"36h\" or \"30d\"")
+            format!(
+                "{text:?} is not a lifetime: use a value between 10s and 825d, as in \"36h\" or \"30d\""
+            )
         };
         let unit = text.chars().last().ok_or_else(error)?;
         let factor = match unit {
@@ -45,7 +47,7 @@ impl FromStr for Lifetime {
         };
         let number: u64 = text.trim_end_matches(unit).parse().map_err(|_| error())?;
         let time = Duration::from_secs(number.checked_mul(factor).ok_or_else(error)?);
-        if (LEAST..=MOST).contains(&time) { Ok(Self(time)) } else { Err(error()) }
+        if (MIN_LIFETIME..=MAX_LIFETIME).contains(&time) { Ok(Self(time)) } else { Err(error()) }
     }
 }
 

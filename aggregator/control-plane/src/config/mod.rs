@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_coordinator::{Capacity, Timeouts};
-use tributary_daemon::follow::{FollowConfig, Mailer, MailerConfig, Sender, Target};
+use tributary_daemon::notifications::{FollowConfig, Mailer, MailerConfig, Sender, Target};
 use tributary_daemon::settings::{self, ConfigError};
 use tributary_transport::{AgencyName, ForeignName};
 
@@ -189,7 +189,9 @@ impl Config {
     pub fn parse(text: &str) -> Result<Self, String> {
         let config: Self = tributary_settings::parse(text).map_err(|e| e.to_string())?;
         if config.hosts.is_empty() {
-            return Err("hosts: needs at least one host name or address that nodes connect to".into());
+            return Err(
+                "hosts: needs at least one host name or address that nodes connect to".into()
+            );
         }
         config.store.check()?;
         let mut agencies = BTreeSet::new();
@@ -212,7 +214,7 @@ impl Config {
         if let Some(cluster) = &config.cluster {
             cluster.check(config.store.database.is_some())?;
         }
-        Target::all(&config.follow, &NOTICE_KINDS, Path::new(""))?;
+        Target::parse_all(&config.follow, &NOTICE_KINDS, Path::new(""))?;
         if let Some(mail) = &config.mail {
             let sender = Sender { program: "", name: String::new() };
             Mailer::new(mail, Path::new(""), sender)
@@ -228,12 +230,12 @@ impl Config {
 
     /// Returns the URL at which nodes and command-line users reach the service.
     pub fn address(&self) -> String {
-        https(&self.hosts, self.listen.port())
+        https_url(&self.hosts, self.listen.port())
     }
 }
 
 /// The address of the first of these hosts.
-fn https(hosts: &[String], port: u16) -> String {
+fn https_url(hosts: &[String], port: u16) -> String {
     let host = hosts.first().map_or("localhost", String::as_str);
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     format!("https://{host}:{port}")
@@ -264,7 +266,8 @@ mod tests {
         assert!(Config::parse(&extra).is_err());
         let slip = sample.replace("step_seconds", "step_secnds");
         let slip = Config::parse(&slip).unwrap_err();
-        let says = "timeouts.step_secnds: unknown field `step_secnds`, did you mean `step_seconds`?";
+        let says =
+            "timeouts.step_secnds: unknown field `step_secnds`, did you mean `step_seconds`?";
         assert_eq!(slip, says);
         let metrics = sample.replace("# metrics =", "metrics =");
         assert!(Config::parse(&metrics).unwrap().metrics.unwrap().ip().is_loopback());

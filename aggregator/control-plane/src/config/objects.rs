@@ -39,7 +39,9 @@ impl StoreConfig {
             || [&self.objects_endpoint, &self.objects_region].iter().any(|set| set.is_some())
             || [&self.objects_credentials_file, &self.objects_ca].iter().any(|set| set.is_some());
         if has_role && self.objects_credentials_file.is_some() {
-            return Err("store: set either objects_credentials_file or the role settings, not both".into());
+            return Err(
+                "store: set either objects_credentials_file or the role settings, not both".into(),
+            );
         }
         if self.objects_encryption == Some(ObjectEncryption::S3) && self.objects_kms_key.is_some() {
             return Err("store: objects_kms_key needs objects_encryption = \"aws:kms\"".into());

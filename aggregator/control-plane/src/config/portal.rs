@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_daemon::web::check_site;
 
-use super::{Config, https};
+use super::{Config, https_url};
 
 /// The portal, the web interface for users with a role. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -36,7 +36,7 @@ impl PortalConfig {
     pub fn address(&self, hosts: &[String]) -> String {
         match &self.address {
             Some(address) => address.clone(),
-            None if self.certificate.is_some() => https(hosts, self.listen.port()),
+            None if self.certificate.is_some() => https_url(hosts, self.listen.port()),
             None => format!("http://{}", self.listen),
         }
     }
@@ -45,7 +45,9 @@ impl PortalConfig {
     pub(super) fn check(&self, config: &Config) -> Result<(), String> {
         let Self { listen, certificate, key, address, .. } = self;
         if *listen == config.listen || Some(*listen) == config.metrics {
-            return Err("portal.listen: must differ from the addresses for nodes and metrics".into());
+            return Err(
+                "portal.listen: must differ from the addresses for nodes and metrics".into()
+            );
         }
         let files = (certificate.is_some(), key.is_some());
         check_site(*listen, files, address.as_deref())

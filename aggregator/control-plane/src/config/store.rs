@@ -119,7 +119,8 @@ impl StoreConfig {
                 || self.client_cert.is_some() =>
             {
                 return Err(
-                    "store: password_file, ca and client_cert require a database, but none is set".into()
+                    "store: password_file, ca and client_cert require a database, but none is set"
+                        .into(),
                 );
             }
             None => {}

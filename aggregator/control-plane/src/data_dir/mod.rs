@@ -6,12 +6,12 @@ pub mod running;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use tributary_daemon::data_dir::file_modes::make_private;
+use tributary_daemon::data_dir::file_modes::create_private_dir;
 use tributary_daemon::keys::signing_key;
 use tributary_daemon::web;
-use tributary_files::{if_there, with_suffix};
+use tributary_files::{if_exists, with_suffix};
 use tributary_secagg::Identity;
-use tributary_store::{Copied, Destination, Objects, Store};
+use tributary_store::{CopySummary, Destination, Objects, Store};
 
 use crate::config::{Config, PortalConfig, StoreConfig};
 
@@ -36,7 +36,7 @@ impl DataDir {
     }
 
     /// Wraps a path without checking that it is a data directory.
-    pub fn at(path: &Path) -> Self {
+    pub fn new_unchecked(path: &Path) -> Self {
         Self(path.to_owned())
     }
 
@@ -53,7 +53,7 @@ impl DataDir {
             );
         }
         // The folder will hold the keys and the control socket.
-        make_private(path)?;
+        create_private_dir(path)?;
         Ok(dir)
     }
 
@@ -139,7 +139,7 @@ impl DataDir {
     /// # Errors
     /// As [`Self::store`].
     pub async fn store_with(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
-        let store = self.database_of(settings).await?;
+        let store = self.open_database(settings).await?;
         // Most commands need no object, and so no credentials.
         let objects = settings.object_store(self.path()).unwrap_or_else(|why| {
             settings.objects.as_ref().map(|place| Objects::unusable(place, format!("{why:#}")))
@@ -152,7 +152,7 @@ impl DataDir {
     ///
     /// # Errors
     /// As [`Store::copy_to`].
-    pub async fn copy_state(&self, from: &Store, to: &StoreConfig) -> anyhow::Result<Copied> {
+    pub async fn copy_state(&self, from: &Store, to: &StoreConfig) -> anyhow::Result<CopySummary> {
         let destination = match to.server(self.path())? {
             Some(server) => Destination::Server(server),
             None => Destination::File(self.database()),
@@ -170,7 +170,7 @@ impl DataDir {
         &self,
         from: &Store,
         to: &StoreConfig,
-    ) -> anyhow::Result<(Copied, PathBuf)> {
+    ) -> anyhow::Result<(CopySummary, PathBuf)> {
         let (path, key) = (self.database(), self.identity()?.verifying_key().0);
         let new = with_suffix(&path, ".new");
         let destination = Destination::File(new.clone());
@@ -180,7 +180,7 @@ impl DataDir {
         let old = names.take(1000).find(|old| !old.exists()).context("too many old databases")?;
         let swap = || {
             for end in ["-wal", "-shm", ""] {
-                if_there(std::fs::rename(with_suffix(&path, end), with_suffix(&old, end)))?;
+                if_exists(std::fs::rename(with_suffix(&path, end), with_suffix(&old, end)))?;
             }
             std::fs::rename(&new, &path)?;
             tributary_files::sync_folder(self.path())
@@ -188,7 +188,7 @@ impl DataDir {
         swap().with_context(|| {
             format!("the copy is complete: rename {} to {}", new.display(), path.display())
         })?;
-        Ok((Copied { database: path.display().to_string(), ..copied }, old))
+        Ok((CopySummary { database: path.display().to_string(), ..copied }, old))
     }
 
     /// Lets the state that the settings name be opened again after it has moved; returns where it had moved to.
@@ -202,7 +202,7 @@ impl DataDir {
         })
     }
 
-    async fn database_of(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
+    async fn open_database(&self, settings: &StoreConfig) -> anyhow::Result<Store> {
         if let Some(server) = settings.server(self.path())? {
             let key = self.identity()?.verifying_key().0;
             return Ok(Store::connect(&server, self.path(), &key).await?);
@@ -237,7 +237,7 @@ impl DataDir {
     async fn open_file(&self) -> anyhow::Result<Store> {
         let path = self.database();
         let opened = Store::open(&path).await;
-        opened.with_context(|| match unwritable(self.path()) {
+        opened.with_context(|| match probe_write_error(self.path()) {
             Some(why) => format!("opening {}, which must be writable: {why}", path.display()),
             None => format!("opening {}", path.display()),
         })
@@ -245,7 +245,7 @@ impl DataDir {
 }
 
 /// Tests whether a folder is writable, and returns the error if not. SQLite reports only that it cannot open its file.
-pub fn unwritable(folder: &Path) -> Option<std::io::Error> {
+pub fn probe_write_error(folder: &Path) -> Option<std::io::Error> {
     let probe = folder.join(format!(".write-probe-{}", std::process::id()));
     let made = std::fs::OpenOptions::new().write(true).create_new(true).open(&probe);
     // A leftover probe file is harmless.
@@ -262,6 +262,6 @@ pub fn portal_tls(dir: &DataDir, settings: &PortalConfig) -> anyhow::Result<Opti
         return Ok(None);
     };
     let [certificate, key] = [certificate, key].map(|path| dir.path().join(path));
-    let tls = web::tls_of(&certificate, &key);
+    let tls = web::load_tls_config(&certificate, &key);
     tls.map(Some).map_err(|problem| anyhow::anyhow!("[portal]: {problem}"))
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
-use tributary_daemon::data_dir::lock::{self, Lock, PAUSE};
+use tributary_daemon::data_dir::lock::{self, Lock, RETRY_INTERVAL};
 use tributary_store::Process;
 
 use crate::data_dir::DataDir;
@@ -16,7 +16,7 @@ use crate::unix_now;
 const FILE: &str = "service.lock";
 
 /// Maximum attempts to take the lock, which readers hold briefly, and to read the holder's description.
-const TRIES: u32 = 100;
+const MAX_ATTEMPTS: u32 = 100;
 
 /// The running service's description in the lock file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,23 +31,26 @@ pub struct Service {
 
 /// The lock that the service holds while it runs.
 #[derive(Debug)]
-pub struct Running {
+pub struct ServiceLock {
     _lock: Lock,
 }
 
-impl Running {
+impl ServiceLock {
     /// Locks the data directory for the service that listens on `listen`.
     ///
     /// # Errors
     /// If another service is running on the directory.
-    pub fn begin(dir: &DataDir, listen: SocketAddr) -> anyhow::Result<Self> {
+    pub fn acquire(dir: &DataDir, listen: SocketAddr) -> anyhow::Result<Self> {
         let path = path(dir);
         let service = Service { process: std::process::id(), since: unix_now(), listen };
-        let taken = Lock::take(&path, TRIES, &serde_json::to_vec(&service)?);
+        let taken = Lock::acquire(&path, MAX_ATTEMPTS, &serde_json::to_vec(&service)?);
         match taken.with_context(|| format!("lock file {}", path.display()))? {
             Some(lock) => Ok(Self { _lock: lock }),
             None => {
-                bail!("another `aggregator serve` is running on {}: stop it first", dir.path().display())
+                bail!(
+                    "another `aggregator serve` is running on {}: stop it first",
+                    dir.path().display()
+                )
             }
         }
     }
@@ -57,19 +60,19 @@ impl Running {
 ///
 /// # Errors
 /// If the lock cannot be inspected.
-pub fn service(dir: &DataDir) -> anyhow::Result<Option<Service>> {
+pub fn find_service(dir: &DataDir) -> anyhow::Result<Option<Service>> {
     let path = path(dir);
     let at = || format!("lock file {}", path.display());
     let mut tries = 0;
     loop {
-        let Some(said) = lock::holder(&path).with_context(at)? else { return Ok(None) };
-        match serde_json::from_slice(&said) {
+        let Some(description) = lock::read_holder(&path).with_context(at)? else { return Ok(None) };
+        match serde_json::from_slice(&description) {
             Ok(service) => return Ok(Some(service)),
             // The service has the lock but has not written its description yet.
-            Err(_) if tries < TRIES => tries += 1,
+            Err(_) if tries < MAX_ATTEMPTS => tries += 1,
             Err(error) => return Err(error).with_context(at),
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_INTERVAL);
     }
 }
 
@@ -106,16 +109,16 @@ mod tests {
     #[test]
     fn a_service_is_seen_while_it_runs_and_keeps_a_second_one_out() {
         let folder = tempfile::tempdir().unwrap();
-        let dir = DataDir::at(folder.path());
+        let dir = DataDir::new_unchecked(folder.path());
         let listen: SocketAddr = "127.0.0.1:7443".parse().unwrap();
-        assert_eq!(service(&dir).unwrap(), None);
-        let running = Running::begin(&dir, listen).unwrap();
-        let seen = service(&dir).unwrap().unwrap();
+        assert_eq!(find_service(&dir).unwrap(), None);
+        let running = ServiceLock::acquire(&dir, listen).unwrap();
+        let seen = find_service(&dir).unwrap().unwrap();
         assert_eq!((seen.process, seen.listen), (std::process::id(), listen));
-        let second = Running::begin(&dir, listen).unwrap_err().to_string();
+        let second = ServiceLock::acquire(&dir, listen).unwrap_err().to_string();
         assert!(second.contains("another `aggregator serve`"), "{second}");
         drop(running);
-        assert_eq!(service(&dir).unwrap(), None, "the file is there, and nobody holds it");
-        Running::begin(&dir, listen).unwrap();
+        assert_eq!(find_service(&dir).unwrap(), None, "the file is there, and nobody holds it");
+        ServiceLock::acquire(&dir, listen).unwrap();
     }
 }

@@ -6,25 +6,25 @@
 
 use std::time::{Duration, SystemTime};
 
-use tributary_store::{JobState, Left, Person, Store};
+use tributary_store::{JobState, OrphanedWork, Person, Store};
 use tributary_transport::{EnrolmentToken, Fingerprint, Member};
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;
-use tributary_wire::control::{Revoke, Revoked};
+use tributary_wire::control::{RevocationReply, Revoke};
 use tributary_wire::reasons::EndReason;
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
 use crate::identity::sign_in::people;
 use crate::jobs::reasons;
-use crate::text::some_of;
+use crate::text::join_truncated;
 use crate::unix_now;
 
 /// Maximum number of names in one note. The lists and the audit log have all of them.
-const NAMED: usize = 4;
+const MAX_NAMES_PER_NOTE: usize = 4;
 
 /// The number of hex digits in a study's short hash.
-const SHORT: usize = 12;
+const SHORT_HASH_DIGITS: usize = 12;
 
 /// Rejects a token validity of zero hours.
 ///
@@ -50,14 +50,16 @@ pub async fn issue_token(
     actor: &Actor,
 ) -> Result<EnrolmentToken, OperationError> {
     check_hours(valid_hours)?;
-    people::check_free(store, member).await?;
+    people::check_not_provider_account(store, member).await?;
     let seconds = u64::from(valid_hours) * 3600;
     let expires = SystemTime::now() + Duration::from_secs(seconds);
     let token = EnrolmentToken::new(member.clone(), authority, expires).map_err(invalid)?;
     let until = unix_now().saturating_add(i64::from(valid_hours) * 3600);
     store.put_token(&token.secret_hash(), &member.to_string(), until).await?;
     tracing::info!(%member, valid_hours, "token issued");
-    actor.note(store, Act::TokenIssued { member: member.to_string(), valid_hours }).await?;
+    actor
+        .log_event(store, AuditEvent::TokenIssued { member: member.to_string(), valid_hours })
+        .await?;
     Ok(token)
 }
 
@@ -65,12 +67,15 @@ pub async fn issue_token(
 ///
 /// # Errors
 /// From the store.
-pub async fn earlier_holder(store: &Store, member: &Member) -> Result<Vec<Text>, OperationError> {
+pub async fn name_reuse_warnings(
+    store: &Store,
+    member: &Member,
+) -> Result<Vec<Text>, OperationError> {
     let name = member.to_string();
     let notes = match member {
         Member::Agency(_) => {
-            let there = store.agencies().await?;
-            if !there.iter().any(|agency| agency.name == name && agency.revoked_at.is_none()) {
+            let agencies = store.agencies().await?;
+            if !agencies.iter().any(|agency| agency.name == name && agency.revoked_at.is_none()) {
                 return Ok(Vec::new());
             }
             vec![
@@ -88,13 +93,13 @@ pub async fn earlier_holder(store: &Store, member: &Member) -> Result<Vec<Text>,
                 Some(Person { revoked_at: Some(at), .. }) => vec![format!(
                     "another user had the name {name} until {}. This token's user starts afresh, without the earlier \
                      studies and jobs",
-                    utc_day(at)
+                    format_utc_date(at)
                 )],
                 Some(Person { enrolled_at, .. }) => vec![
                     format!(
                         "{name} has been enrolled since {}. This token's holder takes over that identity, with all \
                          its studies and jobs",
-                        utc_day(enrolled_at)
+                        format_utc_date(enrolled_at)
                     ),
                     format!(
                         "for a different person, choose another name, or `aggregator role revoke {name}` and then a new token"
@@ -115,7 +120,7 @@ pub async fn revoke(
     store: &Store,
     what: &Revoke,
     actor: &Actor,
-) -> Result<Revoked, OperationError> {
+) -> Result<RevocationReply, OperationError> {
     let mut revoked = revoke_one(store, what, actor).await?;
     let Revoke::Member { member, keep_jobs } = what else { return Ok(revoked) };
     for other in store.roles_in_use(&member.to_string()).await? {
@@ -123,7 +128,9 @@ pub async fn revoke(
         let more =
             revoke_one(store, &Revoke::Member { member, keep_jobs: *keep_jobs }, actor).await?;
         revoked.certificates = revoked.certificates.saturating_add(more.certificates);
-        revoked.notes.push(Text::clipped(format!("{other} is the same person, and is also revoked")));
+        revoked
+            .notes
+            .push(Text::clipped(format!("{other} is the same person, and is also revoked")));
         revoked.notes.extend(more.notes);
     }
     Ok(revoked)
@@ -133,7 +140,7 @@ async fn revoke_one(
     store: &Store,
     what: &Revoke,
     actor: &Actor,
-) -> Result<Revoked, OperationError> {
+) -> Result<RevocationReply, OperationError> {
     let now = unix_now();
     let (target, certificates, notes) = match what {
         Revoke::Member { member, keep_jobs } => {
@@ -141,7 +148,7 @@ async fn revoke_one(
             let why = format!("{name}, who had submitted it, has no access any more");
             let code = reasons::encode(&EndReason::Other).unwrap_or_default();
             let end_jobs = (!keep_jobs).then_some((why.as_str(), code.as_str()));
-            let Some(left) = store.revoke(&name, end_jobs, now).await? else {
+            let Some(affected) = store.revoke(&name, end_jobs, now).await? else {
                 let (kind, list) = match member {
                     Member::Agency(_) => ("agency", "node list"),
                     Member::Person(..) => ("person", "role list"),
@@ -153,8 +160,8 @@ async fn revoke_one(
             let all = store.certificates().await?;
             let own = all.iter().filter(|c| c.certificate.member == name);
             let count = own.filter(|c| c.certificate.ends_at > now).count() as u64;
-            note_ends(store, &left, *keep_jobs, actor).await?;
-            (name, count, notes(&left, *keep_jobs))
+            log_ended_work(store, &affected, *keep_jobs, actor).await?;
+            (name, count, describe_affected_work(&affected, *keep_jobs))
         }
         Revoke::Certificate(serial) => {
             let count = store.revoke_certificate(serial.as_str(), now).await?;
@@ -167,41 +174,41 @@ async fn revoke_one(
             (serial.to_string(), count, Vec::new())
         }
     };
-    actor.note(store, Act::Revoked { target, certificates }).await?;
+    actor.log_event(store, AuditEvent::Revoked { target, certificates }).await?;
     let certificates = u32::try_from(certificates).unwrap_or(u32::MAX);
-    Ok(Revoked { certificates, notes })
+    Ok(RevocationReply { certificates, notes })
 }
 
-async fn note_ends(
+async fn log_ended_work(
     store: &Store,
-    left: &Left,
+    affected: &OrphanedWork,
     keep_jobs: bool,
     actor: &Actor,
 ) -> Result<(), OperationError> {
-    for (job, _) in left.jobs.iter().filter(|_| !keep_jobs) {
+    for (job, _) in affected.jobs.iter().filter(|_| !keep_jobs) {
         tracing::info!(%job, "job cancelled");
-        actor.note(store, Act::JobCancelled { job: job.clone() }).await?;
+        actor.log_event(store, AuditEvent::JobCancelled { job: job.clone() }).await?;
     }
-    for study in &left.studies {
-        actor.note(store, Act::AccessEnded { study: hex::encode(study) }).await?;
+    for study in &affected.studies {
+        actor.log_event(store, AuditEvent::AccessEnded { study: hex::encode(study) }).await?;
     }
     Ok(())
 }
 
 /// Describes the jobs and studies that a revocation ended or kept.
-fn notes(left: &Left, keep_jobs: bool) -> Vec<Text> {
+fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text> {
     let job = |(id, state): &(String, JobState)| match state {
         JobState::Training => format!("{id} (was running)"),
         _ => id.clone(),
     };
-    let study = |hash: &[u8; 32]| format!("{:.SHORT$}", hex::encode(hash));
+    let study = |hash: &[u8; 32]| format!("{:.SHORT_HASH_DIGITS$}", hex::encode(hash));
     let (which, next) = match keep_jobs {
         true => ("go on", "`aggregator job cancel` ends one"),
         false => ("have ended", "`aggregator job submit --from-job` continues from a model"),
     };
-    let jobs = some_of(left.jobs.iter().map(job), NAMED);
+    let jobs = join_truncated(affected.jobs.iter().map(job), MAX_NAMES_PER_NOTE);
     let jobs = jobs.map(|jobs| format!("jobs that {which}: {jobs}; {next}"));
-    let studies = some_of(left.studies.iter().map(study), NAMED);
+    let studies = join_truncated(affected.studies.iter().map(study), MAX_NAMES_PER_NOTE);
     let studies = studies.map(|studies| format!("studies that have ended: {studies}"));
     jobs.iter().chain(&studies).map(Text::clipped).collect()
 }
@@ -216,8 +223,8 @@ mod tests {
     use tributary_transport::PersonName;
 
     use super::*;
-    use crate::jobs::arrange;
     use crate::jobs::cancellation::cancel;
+    use crate::jobs::queue;
     use crate::studies;
     use crate::submission::{self, submit};
 
@@ -240,14 +247,17 @@ mod tests {
     #[tokio::test]
     async fn whoever_gets_a_name_later_has_no_part_in_what_was_submitted_under_it() {
         let key = Identity::generate().unwrap();
-        let (_dir, store) = crate::fixtures::catalogue::enrolled(&key).await;
+        let (_dir, store) = crate::fixtures::catalogue::store_with_agency(&key).await;
         offer_toys(&store).await;
         let actor = Actor::new(Arc::new(key), "test");
         let (ada, name) = (person("ada"), "researcher/ada");
-        assert!(earlier_holder(&store, &ada).await.unwrap().is_empty());
-        store.let_in(name, unix_now()).await.unwrap();
-        let notes = said(&earlier_holder(&store, &ada).await.unwrap());
-        assert!(notes.contains("takes over that identity") && notes.contains("role revoke"), "{notes}");
+        assert!(name_reuse_warnings(&store, &ada).await.unwrap().is_empty());
+        store.admit_person(name, unix_now()).await.unwrap();
+        let notes = said(&name_reuse_warnings(&store, &ada).await.unwrap());
+        assert!(
+            notes.contains("takes over that identity") && notes.contains("role revoke"),
+            "{notes}"
+        );
 
         let study =
             submission::request_study(&store, STUDY, name, &actor).await.unwrap().hash.to_string();
@@ -256,17 +266,17 @@ mod tests {
         let own = submit(&store, &plain, None, name, &actor).await.unwrap().id;
         let what = Revoke::Member { member: ada.clone(), keep_jobs: false };
         let notes = said(&revoke(&store, &what, &actor).await.unwrap().notes);
-        assert!(notes.contains(&own) && notes.contains(&study[..SHORT]), "{notes}");
-        let status = arrange::status(&crate::view::View::whole(&store), &own).await.unwrap();
+        assert!(notes.contains(&own) && notes.contains(&study[..SHORT_HASH_DIGITS]), "{notes}");
+        let status = queue::status(&crate::view::View::whole(&store), &own).await.unwrap();
         assert!(status.reason.contains("researcher/ada, who had submitted it"), "{status:?}");
-        let record = store.own_record().await.unwrap().join("\n");
+        let record = store.audit_log().await.unwrap().join("\n");
         assert!(record.contains("job-cancelled") && record.contains("access-ended"), "{record}");
 
-        let notes = said(&earlier_holder(&store, &ada).await.unwrap());
+        let notes = said(&name_reuse_warnings(&store, &ada).await.unwrap());
         assert!(notes.contains("starts afresh"), "{notes}");
-        store.let_in(name, unix_now()).await.unwrap();
+        store.admit_person(name, unix_now()).await.unwrap();
         let shown = studies::status(&crate::view::View::whole(&store), &study).await.unwrap();
-        assert!(shown.is_over && shown.in_short().contains("with its requester's access"));
+        assert!(shown.is_over && shown.summary().contains("with its requester's access"));
         let mine = |problem: OperationError| problem.to_string();
         let mut under = plain.clone();
         under.study = Some(study.clone());

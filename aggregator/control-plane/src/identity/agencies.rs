@@ -2,7 +2,7 @@
 
 use tributary_secagg::VerifyingKey;
 use tributary_store::Store;
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::control::{AgencyReport, Serial};
 
 use crate::error::OperationError;
@@ -36,7 +36,7 @@ pub fn agency_line(report: &AgencyReport) -> String {
     let state = if report.revoked { "revoked" } else { "enrolled" };
     let key = VerifyingKey(report.signing_key).fingerprint();
     let certificate = match &report.certificate {
-        Some((serial, ends)) => format!("certificate {serial} until {}", utc(*ends)),
+        Some((serial, ends)) => format!("certificate {serial} until {}", format_utc(*ends)),
         None => "no valid certificate known".to_owned(),
     };
     format!("{:<24} {state:<9} {key}  {certificate}", report.agency)

@@ -149,7 +149,7 @@ impl Files {
     fn remove(&self, dir: &DataDir) -> anyhow::Result<()> {
         for name in [self.key, self.certificate] {
             let path = dir.path().join(name);
-            let removed = tributary_files::if_there(std::fs::remove_file(&path));
+            let removed = tributary_files::if_exists(std::fs::remove_file(&path));
             removed.with_context(|| format!("removing {}", path.display()))?;
         }
         Ok(())

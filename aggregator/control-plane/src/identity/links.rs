@@ -8,26 +8,26 @@ use tributary_transport::Member;
 use tributary_wire::control::PortalLink;
 use zeroize::Zeroizing;
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::identity::sign_in::Secret;
 use crate::unix_now;
 
 /// Validity of a link that its requester opens immediately.
-pub const AT_ONCE: Duration = Duration::from_secs(60);
+pub const IMMEDIATE_VALIDITY: Duration = Duration::from_secs(60);
 
 /// Validity of a link that an operator passes to another user.
-pub const HANDED_OVER: Duration = Duration::from_secs(3600);
+pub const HANDOVER_VALIDITY: Duration = Duration::from_secs(3600);
 
 /// Serialises redemptions. Unauthenticated visitors can attempt them, and each writes to the store that rounds also
 /// use.
-static TRIES: Semaphore = Semaphore::const_new(1);
+static REDEMPTIONS: Semaphore = Semaphore::const_new(1);
 
 /// Makes a link that signs its first visitor in as this member. `address` is that of the portal, if there is one.
 ///
 /// # Errors
 /// [`OperationError::Refused`] without a portal, or if there is no randomness.
-pub async fn make(
+pub async fn issue_link(
     store: &Store,
     address: Option<&str>,
     member: &Member,
@@ -38,12 +38,14 @@ pub async fn make(
         let problem = "this aggregator has no portal: add a section [portal] to its aggregator.toml, and restart it";
         OperationError::Refused(problem.to_owned())
     })?;
-    let secret = Secret::draw().map_err(OperationError::Refused)?;
+    let secret = Secret::generate().map_err(OperationError::Refused)?;
     let (now, member) = (unix_now(), member.to_string());
     let seconds = i64::try_from(valid.as_secs()).unwrap_or(i64::MAX);
     store.put_link(&hash(secret.reveal()), &member, now.saturating_add(seconds), now).await?;
     tracing::info!(%member, "a portal sign-in link was issued");
-    actor.note(store, Act::LinkIssued { member, valid_seconds: valid.as_secs() }).await?;
+    actor
+        .log_event(store, AuditEvent::LinkIssued { member, valid_seconds: valid.as_secs() })
+        .await?;
     Ok(PortalLink { link: Zeroizing::new(format!("{address}/enter/{}", secret.reveal())) })
 }
 
@@ -51,9 +53,9 @@ pub async fn make(
 ///
 /// # Errors
 /// From the store.
-pub async fn take(store: &Store, secret: &str) -> Result<Option<Member>, OperationError> {
+pub async fn redeem_link(store: &Store, secret: &str) -> Result<Option<Member>, OperationError> {
     // The semaphore is never closed, so this cannot fail.
-    let _turn = TRIES.acquire().await;
+    let _permit = REDEMPTIONS.acquire().await;
     let member = store.take_link(&hash(secret), unix_now()).await?;
     Ok(member.and_then(|member| member.parse().ok()))
 }

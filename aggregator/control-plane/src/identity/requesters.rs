@@ -8,7 +8,7 @@ use tributary_wire::Text;
 use tributary_wire::limits::{MAX_PERSON_DETAILS, MAX_TEXT_CHARS};
 use tributary_wire::session::{self, Requester};
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::view::LOCAL;
 
@@ -73,11 +73,15 @@ pub async fn describe(
         email: checked("--email", change.email)?.unwrap_or(earlier.email),
     };
     if !details.email.is_empty() && !is_email_address(&details.email) {
-        return Err(OperationError::Invalid("--email: must be one address, as in name@example.gov".into()));
+        return Err(OperationError::Invalid(
+            "--email: must be one address, as in name@example.gov".into(),
+        ));
     }
     store.put_details(&details).await?;
     let PersonDetails { subject: member, full_name, organisation, email, .. } = details.clone();
-    actor.note(store, Act::PersonDescribed { member, full_name, organisation, email }).await?;
+    actor
+        .log_event(store, AuditEvent::PersonDescribed { member, full_name, organisation, email })
+        .await?;
     Ok(details)
 }
 

@@ -21,7 +21,7 @@ use crate::data_dir::DataDir;
 use crate::identity::authorities::Authorities;
 
 /// Interval between polls for changes made by commands.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Callback that receives when a certificate (`server` or `authority`) expires, at the start and after each change.
 pub type ReportExpiry = Box<dyn Fn(&'static str, SystemTime) + Send + Sync>;
@@ -39,25 +39,25 @@ pub struct Trust {
 }
 
 /// The service's current certificate, with the state of the watched files at the last reload.
-struct Shown {
+struct ServerCertificateState {
     credentials: ServerCredentials,
     authority: Fingerprint,
     due: SystemTime,
-    files: Files,
+    files: FileStamps,
     /// The earliest expiry among the revocation lists of agencies' own authorities.
-    lists_end: Option<SystemTime>,
+    first_crl_expiry: Option<SystemTime>,
 }
 
 /// The authorities whose client certificates are accepted.
-struct Clients {
+struct ClientTrust {
     authorities: ClientAuthorities,
     /// Agencies whose own authority cannot be used now, each with the reason.
     refused: BTreeMap<String, String>,
-    lists_end: Option<SystemTime>,
+    first_crl_expiry: Option<SystemTime>,
 }
 
 /// For each watched file: its modification time, its length, and a value that changes with its mode or owner.
-type Files = BTreeMap<PathBuf, Option<(SystemTime, u64, i64)>>;
+type FileStamps = BTreeMap<PathBuf, Option<(SystemTime, u64, i64)>>;
 
 impl Trust {
     /// Loads the trust state and starts polling for changes. The task ends with the runtime.
@@ -70,15 +70,15 @@ impl Trust {
         store: &Store,
         report_expiry: ReportExpiry,
     ) -> anyhow::Result<(Arc<Self>, tokio::task::JoinHandle<()>)> {
-        let files = watched(dir, config);
+        let files = read_file_stamps(dir, config);
         let authorities = Authorities::load(dir)?;
         let revocations = Revocations::new(revocation_set(store).await?);
-        let mut shown = show(&authorities, config, files)?;
-        let clients = clients(&authorities, dir, config)?;
-        clients.complain();
-        shown.lists_end = clients.lists_end;
+        let mut current = issue_server_certificate(&authorities, config, files)?;
+        let clients = load_client_trust(&authorities, dir, config)?;
+        clients.log_refused();
+        current.first_crl_expiry = clients.first_crl_expiry;
         let (accepted, domain) = (clients.authorities, TrustDomain::default());
-        let tls = ServerTls::new(&shown.credentials, accepted, domain, revocations.list())?;
+        let tls = ServerTls::new(&current.credentials, accepted, domain, revocations.list())?;
         let trust = Arc::new(Self {
             dir: dir.clone(),
             config: config.clone(),
@@ -88,16 +88,16 @@ impl Trust {
             report_expiry,
             outage: LogThrottle::new(1, Duration::from_secs(60)),
         });
-        trust.tell(&shown)?;
+        trust.report_expiries(&current)?;
         // Use a separate task, so that a file on a hung mount cannot delay a revocation.
         let (revocation_set, known) = (trust.clone(), store.clone());
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 revocation_set.refresh(&known).await;
             }
         });
-        let task = tokio::spawn(trust.clone().watch(shown));
+        let task = tokio::spawn(trust.clone().watch(current));
         Ok((trust, task))
     }
 
@@ -131,30 +131,30 @@ impl Trust {
                 }
             }
             // Keep the last known set, so that an error never readmits a revoked member.
-            Err(_) if self.outage.next(Instant::now()).is_none() => {}
+            Err(_) if self.outage.admit_line(Instant::now()).is_none() => {}
             Err(error) => tracing::warn!(%error, "looking for revocations"),
         }
     }
 
-    async fn watch(self: Arc<Self>, mut shown: Shown) {
+    async fn watch(self: Arc<Self>, mut current: ServerCertificateState) {
         loop {
-            tokio::time::sleep(LOOK).await;
-            let files = watched(&self.dir, &self.config);
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let files = read_file_stamps(&self.dir, &self.config);
             let now = SystemTime::now();
-            let due = now >= shown.due;
-            let list_ended = shown.lists_end.is_some_and(|end| now >= end);
-            if files == shown.files && !due && !list_ended {
+            let due = now >= current.due;
+            let list_ended = current.first_crl_expiry.is_some_and(|end| now >= end);
+            if files == current.files && !due && !list_ended {
                 continue;
             }
-            match self.reload(&shown, files.clone(), due) {
-                Ok(fresh) => shown = fresh,
+            match self.reload(&current, files.clone(), due) {
+                Ok(fresh) => current = fresh,
                 Err(error) => {
                     tracing::error!("the service continues with the old certificates: {error:#}");
                     // Retry only after the next file change, or in a minute if a renewal is due.
-                    shown.files = files;
-                    shown.lists_end = None;
+                    current.files = files;
+                    current.first_crl_expiry = None;
                     if due {
-                        shown.due = SystemTime::now() + Duration::from_secs(60);
+                        current.due = SystemTime::now() + Duration::from_secs(60);
                     }
                 }
             }
@@ -162,26 +162,31 @@ impl Trust {
     }
 
     /// Reports the certificates' expiry times to the callback.
-    fn tell(&self, shown: &Shown) -> anyhow::Result<()> {
-        (self.report_expiry)("server", shown.credentials.not_after()?);
+    fn report_expiries(&self, current: &ServerCertificateState) -> anyhow::Result<()> {
+        (self.report_expiry)("server", current.credentials.not_after()?);
         (self.report_expiry)("authority", self.authorities().serving().not_after());
         Ok(())
     }
 
     /// Reloads changed files, and reissues the service's certificate if it is due or its authority has changed.
-    fn reload(&self, shown: &Shown, files: Files, due: bool) -> anyhow::Result<Shown> {
+    fn reload(
+        &self,
+        current: &ServerCertificateState,
+        files: FileStamps,
+        due: bool,
+    ) -> anyhow::Result<ServerCertificateState> {
         let authorities = Authorities::load(&self.dir)?;
-        let clients = clients(&authorities, &self.dir, &self.config)?;
-        clients.complain();
-        let mut fresh = if due || authorities.serving().fingerprint() != shown.authority {
-            show(&authorities, &self.config, files)?
+        let clients = load_client_trust(&authorities, &self.dir, &self.config)?;
+        clients.log_refused();
+        let mut fresh = if due || authorities.serving().fingerprint() != current.authority {
+            issue_server_certificate(&authorities, &self.config, files)?
         } else {
-            let ServerCredentials { chain_pem, key_pem } = &shown.credentials;
+            let ServerCredentials { chain_pem, key_pem } = &current.credentials;
             let credentials =
                 ServerCredentials { chain_pem: chain_pem.clone(), key_pem: key_pem.clone() };
-            Shown { credentials, files, ..*shown }
+            ServerCertificateState { credentials, files, ..*current }
         };
-        fresh.lists_end = clients.lists_end;
+        fresh.first_crl_expiry = clients.first_crl_expiry;
         self.tls.replace(&fresh.credentials, clients.authorities)?;
         tracing::info!(
             serving = %authorities.serving().fingerprint(),
@@ -190,24 +195,34 @@ impl Trust {
             "certificates reloaded"
         );
         *self.authorities.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(authorities);
-        self.tell(&fresh)?;
+        self.report_expiries(&fresh)?;
         Ok(fresh)
     }
 }
 
 /// Issues a new certificate for the service.
-fn show(authorities: &Authorities, config: &Config, files: Files) -> anyhow::Result<Shown> {
+fn issue_server_certificate(
+    authorities: &Authorities,
+    config: &Config,
+    files: FileStamps,
+) -> anyhow::Result<ServerCertificateState> {
     let hosts: Vec<&str> = config.hosts.iter().map(String::as_str).collect();
     let lifetime = config.certificate_lifetime.duration();
     let ca = authorities.serving();
     let credentials = ca.issue_server(&hosts, lifetime, SystemTime::now())?;
     let due = credentials.renewal_due()?;
-    Ok(Shown { credentials, authority: ca.fingerprint(), due, files, lists_end: None })
+    Ok(ServerCertificateState {
+        credentials,
+        authority: ca.fingerprint(),
+        due,
+        files,
+        first_crl_expiry: None,
+    })
 }
 
-impl Clients {
+impl ClientTrust {
     /// Logs each locked-out agency with the reason.
-    fn complain(&self) {
+    fn log_refused(&self) {
         for (agency, reason) in &self.refused {
             tracing::error!(
                 %agency,
@@ -217,18 +232,24 @@ impl Clients {
     }
 }
 
-fn clients(authorities: &Authorities, dir: &DataDir, config: &Config) -> anyhow::Result<Clients> {
+fn load_client_trust(
+    authorities: &Authorities,
+    dir: &DataDir,
+    config: &Config,
+) -> anyhow::Result<ClientTrust> {
     let own_pem = authorities.trusted_pem();
-    let mut clients = Clients {
+    let mut clients = ClientTrust {
         authorities: ClientAuthorities { own_pem, foreign: Vec::new() },
         refused: BTreeMap::new(),
-        lists_end: None,
+        first_crl_expiry: None,
     };
     for pki in &config.pki {
-        let (authority, unread) = foreign(dir, pki)?;
+        let (authority, read_error) = load_foreign_authority(dir, pki)?;
         let checked = authority.check(SystemTime::now()).map_err(|fault| fault.to_string());
-        match unread.map_or(checked, Err) {
-            Ok(end) => clients.lists_end = clients.lists_end.into_iter().chain(end).min(),
+        match read_error.map_or(checked, Err) {
+            Ok(end) => {
+                clients.first_crl_expiry = clients.first_crl_expiry.into_iter().chain(end).min()
+            }
             Err(reason) => {
                 clients.refused.insert(pki.agency.clone(), reason);
             }
@@ -240,8 +261,11 @@ fn clients(authorities: &Authorities, dir: &DataDir, config: &Config) -> anyhow:
 
 /// Loads an agency's own authority, and returns any read error beside it. An unreadable file counts as empty, so no
 /// certificate is accepted.
-fn foreign(dir: &DataDir, pki: &PkiConfig) -> anyhow::Result<(ForeignAuthority, Option<String>)> {
-    let mut unread = None;
+fn load_foreign_authority(
+    dir: &DataDir,
+    pki: &PkiConfig,
+) -> anyhow::Result<(ForeignAuthority, Option<String>)> {
+    let mut read_error = None;
     let text_of = |path: &PathBuf| {
         let path = dir.path().join(path);
         // Reading a named pipe could block forever.
@@ -253,13 +277,13 @@ fn foreign(dir: &DataDir, pki: &PkiConfig) -> anyhow::Result<(ForeignAuthority, 
     let mut read = |path: &PathBuf| match text_of(path) {
         Ok(text) => text,
         Err(error) => {
-            unread = Some(error);
+            read_error = Some(error);
             String::new()
         }
     };
     let (ca_pem, crl_pem) = (read(&pki.authority), pki.crl.as_ref().map(&mut read));
     let (agency, name) = (pki.agency.parse()?, pki.name.parse()?);
-    Ok((ForeignAuthority { agency, ca_pem, name, crl_pem }, unread))
+    Ok((ForeignAuthority { agency, ca_pem, name, crl_pem }, read_error))
 }
 
 /// Validates the certificates that the configuration names. Locked-out agencies are only noted on standard error,
@@ -269,17 +293,17 @@ fn foreign(dir: &DataDir, pki: &PkiConfig) -> anyhow::Result<(ForeignAuthority, 
 /// If any other part of the TLS configuration is unusable.
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     let authorities = Authorities::load(dir)?;
-    let shown = show(&authorities, config, Files::new())?;
-    let clients = clients(&authorities, dir, config)?;
+    let current = issue_server_certificate(&authorities, config, FileStamps::new())?;
+    let clients = load_client_trust(&authorities, dir, config)?;
     for (agency, reason) in clients.refused {
         eprintln!("note: {agency} cannot connect: [[pki]]: {reason}");
     }
     let domain = TrustDomain::default();
-    ServerTls::new(&shown.credentials, clients.authorities, domain, Revocations::new([]).list())?;
+    ServerTls::new(&current.credentials, clients.authorities, domain, Revocations::new([]).list())?;
     Ok(())
 }
 
-fn watched(dir: &DataDir, config: &Config) -> Files {
+fn read_file_stamps(dir: &DataDir, config: &Config) -> FileStamps {
     let pki = config.pki.iter().flat_map(|pki| std::iter::once(&pki.authority).chain(&pki.crl));
     let mut paths = Authorities::files(dir);
     paths.extend(pki.map(|path| dir.path().join(path)));
@@ -297,7 +321,7 @@ fn watched(dir: &DataDir, config: &Config) -> Files {
 }
 
 async fn revocation_set(store: &Store) -> anyhow::Result<RevocationSet> {
-    let refused = store.refused(crate::unix_now()).await?;
+    let refused = store.revoked_identities(crate::unix_now()).await?;
     let at = |seconds: i64| {
         SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tributary_ledger::Head;
 use tributary_store::{Job, StoreError};
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 
 use crate::error::OperationError;
 
@@ -56,7 +56,7 @@ pub fn require_data(job: &Job) -> Result<(), OperationError> {
     Err(OperationError::Refused(format!(
         "job {id} was archived on {}: an operator has its evidence, and can restore it with `aggregator job \
          unarchive {id}`",
-        utc_day(summary.at),
+        format_utc_date(summary.at),
         id = job.id
     )))
 }

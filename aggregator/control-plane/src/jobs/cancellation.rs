@@ -4,9 +4,9 @@ use tributary_store::{Commit, JobState, Store};
 use tributary_transport::Member;
 use tributary_wire::reasons::EndReason;
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
-use crate::jobs::job_names::named;
+use crate::jobs::job_names::resolve_job;
 use crate::jobs::reasons;
 use crate::jobs::status::JobStatus;
 use crate::view::View;
@@ -20,27 +20,30 @@ pub async fn cancel(
     store: &Store,
     id: &str,
     who: &str,
-    own_only: Option<&Member>,
+    required_owner: Option<&Member>,
     actor: &Actor,
 ) -> Result<(), OperationError> {
-    let job = named(&View::of_caller(store, own_only), id).await?;
+    let job = resolve_job(&View::for_caller(store, required_owner), id).await?;
     let id = job.id.as_str();
-    if own_only.is_some_and(|member| job.submitter != member.to_string()) {
+    if required_owner.is_some_and(|member| job.submitter != member.to_string()) {
         return Err(OperationError::Refused(format!(
             "job {id} was submitted by {}; ask them or an operator to cancel it",
             job.submitter
         )));
     }
     if matches!(job.state, JobState::Done | JobState::Failed) {
-        let problem =
-            format!("job {} has already ended ({})", job.id, JobStatus::of(&job).state_word());
+        let problem = format!(
+            "job {} has already ended ({})",
+            job.id,
+            JobStatus::from_job(&job).state_word()
+        );
         return Err(OperationError::Refused(problem));
     }
     let state = Some((JobState::Failed, format!("cancelled by {who}")));
     let reason_code = reasons::encode(&EndReason::Cancelled);
     store.commit(&job.id, &Commit { state, reason_code, ..Commit::default() }).await?;
     tracing::info!(job = %id, %who, "job cancelled");
-    Ok(actor.note(store, Act::JobCancelled { job: job.id.clone() }).await?)
+    Ok(actor.log_event(store, AuditEvent::JobCancelled { job: job.id.clone() }).await?)
 }
 
 #[cfg(test)]
@@ -65,15 +68,19 @@ mod tests {
             store.commit(id, &Commit { manifest, ..Commit::default() }).await.unwrap();
         }
         store.submit("toy-4", "toy", JOB, LOCAL, 1, None).await.unwrap();
-        let hash = |text: &[u8]| tributary_job::JobHash::of(text).to_string();
+        let hash = |text: &[u8]| tributary_job::JobHash::from_canonical(text).to_string();
         let (one, two) = (hash(b"one"), hash(b"two"));
         for name in ["toy-1", &one, &one[..12], &one[..8].to_uppercase()] {
-            assert_eq!(named(&View::whole(&store), name).await.unwrap().id, "toy-1", "{name}");
+            assert_eq!(
+                resolve_job(&View::whole(&store), name).await.unwrap().id,
+                "toy-1",
+                "{name}"
+            );
         }
         for (name, words) in
             [(&one[..7], "no job"), ("toy-", "no job"), (&two[..12], "give more digits")]
         {
-            let refused = named(&View::whole(&store), name).await.unwrap_err().to_string();
+            let refused = resolve_job(&View::whole(&store), name).await.unwrap_err().to_string();
             assert!(refused.contains(words), "{refused}");
         }
 

@@ -2,16 +2,16 @@
 
 use std::cell::LazyCell;
 
-use tributary_store::access::former::member_of;
+use tributary_store::access::revoked_members::member_of;
 use tributary_store::{JobState, ListedJob, StoreError, Topic};
 
-use crate::jobs::arrange::QueuePositions;
+use crate::jobs::queue::QueuePositions;
 use crate::jobs::status::JobStatus;
 use crate::jobs::stored::{StoredJob, read_topic};
 use crate::view::View;
 
 /// The number of specifications read per batch when missing topics are filled in.
-const AT_ONCE: u32 = 500;
+const TOPIC_BATCH_SIZE: u32 = 500;
 
 /// The values of the state filter, each with the states that it matches.
 pub const STATES: [(&str, &[JobState]); 6] = [
@@ -40,7 +40,7 @@ pub struct JobFilter {
 }
 
 /// The fields of a job that a filter examines.
-struct Seen<'a> {
+struct FilterFields<'a> {
     texts: [&'a str; 5],
     dataset: &'a str,
     submitter: &'a str,
@@ -50,13 +50,13 @@ struct Seen<'a> {
 
 /// One page of the jobs that match a filter.
 #[derive(Debug)]
-pub struct Found {
+pub struct JobMatches {
     /// The jobs on this page, newest first.
     pub jobs: Vec<JobStatus>,
     /// The number of matching jobs.
-    pub fit: usize,
+    pub matching: usize,
     /// The number of all jobs. Retired jobs count only if the filter includes them.
-    pub there: usize,
+    pub total: usize,
 }
 
 impl JobFilter {
@@ -68,22 +68,22 @@ impl JobFilter {
     }
 
     /// Whether a job's status matches the filter.
-    pub fn fits(&self, job: &JobStatus) -> bool {
+    pub fn matches(&self, job: &JobStatus) -> bool {
         let JobStatus { id, name, dataset, purpose, submitter, .. } = job;
         let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
         let (state, retired) = (job.state, job.retired);
-        self.sees(&Seen { texts, dataset, submitter, state, retired })
+        self.matches_fields(&FilterFields { texts, dataset, submitter, state, retired })
     }
 
     /// Whether a job's summary matches the filter.
-    pub fn fits_listed(&self, job: &ListedJob) -> bool {
+    pub fn matches_listed(&self, job: &ListedJob) -> bool {
         let ListedJob { id, name, submitter, topic: Topic { dataset, purpose }, .. } = job;
         let texts = [id, name, dataset, purpose, submitter].map(String::as_str);
         let (state, retired) = (job.state, job.retired);
-        self.sees(&Seen { texts, dataset, submitter, state, retired })
+        self.matches_fields(&FilterFields { texts, dataset, submitter, state, retired })
     }
 
-    fn sees(&self, job: &Seen<'_>) -> bool {
+    fn matches_fields(&self, job: &FilterFields<'_>) -> bool {
         let same = |wanted: &str, text: &str| wanted.trim().eq_ignore_ascii_case(text);
         let member = member_of(job.submitter);
         let name = member.split_once('/').map_or(member, |(_, name)| name);
@@ -101,10 +101,10 @@ impl JobFilter {
 ///
 /// # Errors
 /// From the store.
-pub async fn listed(view: &View) -> Result<Vec<ListedJob>, StoreError> {
+pub async fn list_jobs(view: &View) -> Result<Vec<ListedJob>, StoreError> {
     let store = view.store();
     loop {
-        let missing = store.without_topic(AT_ONCE).await?;
+        let missing = store.jobs_without_topic(TOPIC_BATCH_SIZE).await?;
         if missing.is_empty() {
             break;
         }
@@ -122,7 +122,7 @@ pub async fn listed(view: &View) -> Result<Vec<ListedJob>, StoreError> {
     let mut jobs = view.listed().await?;
     // A stored topic is never replaced, and a job that was unreadable then may be readable after an update.
     let without_dataset = jobs.iter_mut().filter(|job| job.topic.dataset.is_empty());
-    for job in without_dataset.take(AT_ONCE as usize) {
+    for job in without_dataset.take(TOPIC_BATCH_SIZE as usize) {
         if let Some(row) = store.job(&job.id).await? {
             job.topic = StoredJob::new(row).topic();
         }
@@ -139,13 +139,17 @@ pub async fn find(
     all: &[ListedJob],
     filter: &JobFilter,
     skip: usize,
-    most: usize,
-) -> Result<Found, StoreError> {
-    let there = all.iter().filter(|job| filter.retired || !job.retired).count();
-    let fit: Vec<&ListedJob> = all.iter().filter(|job| filter.fits_listed(job)).collect();
-    let shown: Vec<&ListedJob> = fit.iter().copied().skip(skip).take(most).collect();
+    limit: usize,
+) -> Result<JobMatches, StoreError> {
+    let total = all.iter().filter(|job| filter.retired || !job.retired).count();
+    let matching: Vec<&ListedJob> = all.iter().filter(|job| filter.matches_listed(job)).collect();
+    let shown: Vec<&ListedJob> = matching.iter().copied().skip(skip).take(limit).collect();
     let jobs = with_statuses(view, &shown).await?.into_iter();
-    Ok(Found { jobs: jobs.map(|(status, _)| status).collect(), fit: fit.len(), there })
+    Ok(JobMatches {
+        jobs: jobs.map(|(status, _)| status).collect(),
+        matching: matching.len(),
+        total,
+    })
 }
 
 /// Loads the status and the stored row of each listed job.
@@ -154,25 +158,25 @@ pub async fn find(
 /// From the store.
 pub async fn with_statuses(
     view: &View,
-    some: &[&ListedJob],
+    selected: &[&ListedJob],
 ) -> Result<Vec<(JobStatus, StoredJob)>, StoreError> {
     let mut jobs = Vec::new();
-    for listed in some {
+    for listed in selected {
         jobs.push(view.store().job(&listed.id).await?.map(StoredJob::new));
     }
-    let positions = QueuePositions::now(view).await?;
+    let positions = QueuePositions::load(view).await?;
     let status = |job: &StoredJob, listed: &ListedJob| {
-        positions.status_about(job, listed.topic.clone(), listed.project.clone())
+        positions.status_with_topic(job, listed.topic.clone(), listed.project.clone())
     };
     Ok(jobs
         .into_iter()
-        .zip(some)
+        .zip(selected)
         .filter_map(|(job, listed)| job.map(|job| (status(&job, listed), job)))
         .collect())
 }
 
 /// Formats a job for `job list`: its date, state, topic and, unless it is done, its reason.
-pub fn entry(job: &JobStatus) -> String {
+pub fn format_entry(job: &JobStatus) -> String {
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");
     let mut out = format!("{minute:<16}  {}", job.to_line());
     for text in [&job.dataset, &job.submitter] {
@@ -205,8 +209,8 @@ mod tests {
     async fn ids(store: &Store, filter: &JobFilter) -> Vec<String> {
         let view = View::whole(store);
         let found =
-            find(&view, &listed(&view).await.unwrap(), filter, 0, usize::MAX).await.unwrap();
-        assert!(found.jobs.iter().all(|job| filter.fits(job)), "both see the same");
+            find(&view, &list_jobs(&view).await.unwrap(), filter, 0, usize::MAX).await.unwrap();
+        assert!(found.jobs.iter().all(|job| filter.matches(job)), "both see the same");
         found.jobs.into_iter().map(|job| job.id).collect()
     }
 
@@ -218,7 +222,7 @@ mod tests {
         spec.description = "Who comes back within 30 days?".to_owned();
         spec.dataset = "stays".to_owned();
         let stays = toml::to_string(&spec).unwrap();
-        store.let_in("researcher/ada", 1).await.unwrap();
+        store.admit_person("researcher/ada", 1).await.unwrap();
         for (id, text, submitter, at) in [
             ("toy-1", TOY, "researcher/ada", 1_800_000_000),
             ("toy-2", &stays, "researcher/ada", 1_800_000_060),
@@ -243,9 +247,9 @@ mod tests {
             assert_eq!(ids(&store, &filter).await, expected, "{filter:?}");
         }
         let view = View::whole(&store);
-        let second = find(&view, &listed(&view).await.unwrap(), &no(), 1, 1).await.unwrap();
-        assert_eq!((second.jobs.len(), second.fit, second.there), (1, 4, 4));
-        let text = entry(&second.jobs[0]);
+        let second = find(&view, &list_jobs(&view).await.unwrap(), &no(), 1, 1).await.unwrap();
+        assert_eq!((second.jobs.len(), second.matching, second.total), (1, 4, 4));
+        let text = format_entry(&second.jobs[0]);
         assert!(
             text.starts_with("2027-01-16 08:00  toy-3  toy  done  stays  operator/bob\n"),
             "{text}"

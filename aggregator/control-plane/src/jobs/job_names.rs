@@ -8,13 +8,13 @@ use crate::jobs::StoredJob;
 use crate::view::View;
 
 /// Minimum length of a hash prefix. Shorter prefixes would soon select the wrong job.
-const FEWEST_DIGITS: usize = 8;
+const MIN_HASH_DIGITS: usize = 8;
 
 /// Returns the job with this identifier.
 ///
 /// # Errors
 /// [`OperationError::Unknown`].
-pub async fn job(view: &View, id: &str) -> Result<StoredJob, OperationError> {
+pub async fn find_by_id(view: &View, id: &str) -> Result<StoredJob, OperationError> {
     let unknown =
         || OperationError::Unknown(format!("no job {id}; `aggregator job list` shows them"));
     view.job(id).await?.ok_or_else(unknown)
@@ -24,15 +24,15 @@ pub async fn job(view: &View, id: &str) -> Result<StoredJob, OperationError> {
 ///
 /// # Errors
 /// [`OperationError::Unknown`], or [`OperationError::Invalid`] if the prefix is ambiguous.
-pub async fn named(view: &View, name: &str) -> Result<StoredJob, OperationError> {
-    let is_hash = name.len() >= FEWEST_DIGITS && name.bytes().all(|b| b.is_ascii_hexdigit());
-    let unknown = match job(view, name).await {
+pub async fn resolve_job(view: &View, name: &str) -> Result<StoredJob, OperationError> {
+    let is_hash = name.len() >= MIN_HASH_DIGITS && name.bytes().all(|b| b.is_ascii_hexdigit());
+    let unknown = match find_by_id(view, name).await {
         Err(unknown @ OperationError::Unknown(_)) if is_hash => unknown,
         other => return other,
     };
     let wanted = name.to_ascii_lowercase();
-    let is_it = |job: &StoredJob| hash_of(job).is_some_and(|hash| hash.starts_with(&wanted));
-    let mut found = view.jobs().await?.into_iter().filter(is_it);
+    let has_prefix = |job: &StoredJob| hash_of(job).is_some_and(|hash| hash.starts_with(&wanted));
+    let mut found = view.jobs().await?.into_iter().filter(has_prefix);
     match (found.next(), found.next()) {
         (Some(job), None) => Ok(job),
         (None, _) => Err(unknown),
@@ -45,5 +45,5 @@ pub async fn named(view: &View, name: &str) -> Result<StoredJob, OperationError>
 
 /// The hash by which agencies know a job, hex; none before it begins.
 pub fn hash_of(job: &Job) -> Option<String> {
-    job.manifest.as_deref().map(|text| JobHash::of(text.as_bytes()).to_string())
+    job.manifest.as_deref().map(|text| JobHash::from_canonical(text.as_bytes()).to_string())
 }

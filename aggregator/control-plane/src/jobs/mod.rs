@@ -1,12 +1,12 @@
 //! Stored jobs: finding and listing them, their status and place in the queue, and the defaults that they are given.
 
 pub mod archived;
-pub mod arrange;
 pub mod cancellation;
 pub mod job_list;
 pub mod job_names;
 pub mod older_software;
 pub mod open_settings;
+pub mod queue;
 pub mod reasons;
 pub mod resource_estimate;
 #[cfg(test)]

@@ -13,14 +13,14 @@ use crate::jobs::open_settings::short_list;
 /// Limits the defaults to what the job's agencies know. An agency without an entry in `versions` has not connected yet
 /// and counts as new.
 pub fn limit_to_agencies(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Option<String> {
-    let needed = Version::least_for(spec).number();
+    let needed = Version::minimum_for(spec).number();
     let known = spec.agencies.iter().filter_map(|name| Some((name.as_str(), *versions.get(name)?)));
     let (older, versions): (Vec<&str>, Vec<u32>) =
         known.filter(|(_, version)| *version < needed).unzip();
     let mut limited = spec.clone();
     limited.limit_defaults_to(versions.into_iter().min()?);
     // If the file itself needs the newer version, the job waits for the upgrade and can keep its defaults.
-    if Version::least_for(&limited).number() == needed {
+    if Version::minimum_for(&limited).number() == needed {
         return None;
     }
     let note =
@@ -36,7 +36,7 @@ pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
     let is_new = |name: &&str| versions.get(*name).is_some_and(|v| *v >= Version::TWELVE.number());
     let agencies = spec.agencies.iter().map(String::as_str);
     let older: Vec<&str> = agencies.filter(|name| !is_new(name)).collect();
-    if older.is_empty() || Version::least_for(spec) >= Version::TWELVE {
+    if older.is_empty() || Version::minimum_for(spec) >= Version::TWELVE {
         return None;
     }
     let (before, older) = (spec.clone(), short_list(&older));
@@ -53,7 +53,7 @@ pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
 /// which its submitter is shown is the one that runs.
 pub fn limit_attempts(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) {
     let mut known = spec.agencies.iter().filter_map(|name| versions.get(name));
-    let needs_upgrade = Version::least_for(spec).adapts_attempts();
+    let needs_upgrade = Version::minimum_for(spec).adapts_attempts();
     if !needs_upgrade && known.any(|version| *version < Version::THIRTEEN.number()) {
         spec.secure_aggregation.keep_attempts_of_version_12();
     }

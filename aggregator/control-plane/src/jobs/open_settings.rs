@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use tributary_job::JobSpec;
-use tributary_job::spec::STAND_IN_RECORDS;
+use tributary_job::spec::PLACEHOLDER_RECORDS;
 
 /// An agency, one of its datasets, and how many records it declares for it.
-pub type Declared = (String, String, u64);
+pub type DeclaredCount = (String, String, u64);
 
 /// Maximum length of a list of agencies in a note, which the protocol cuts off at 256 characters.
 const MAX_LIST_CHARS: usize = 80;
@@ -29,28 +29,40 @@ pub fn short_list(names: &[&str]) -> String {
 }
 
 /// Fills in the open settings and returns notes for the submitter.
-pub fn choose(spec: &mut JobSpec, offered: impl IntoIterator<Item = Declared>) -> Vec<String> {
+pub fn choose_defaults(
+    spec: &mut JobSpec,
+    offered: impl IntoIterator<Item = DeclaredCount>,
+) -> Vec<String> {
     if !spec.open.any() {
         return Vec::new();
     }
-    let own = offered.into_iter().filter(|(_, dataset, _)| *dataset == spec.dataset);
-    let own: BTreeMap<String, u64> = own.map(|(agency, _, records)| (agency, records)).collect();
-    let known: Vec<u64> = spec.agencies.iter().filter_map(|name| own.get(name).copied()).collect();
+    let counts = offered.into_iter().filter(|(_, dataset, _)| *dataset == spec.dataset);
+    let counts: BTreeMap<String, u64> =
+        counts.map(|(agency, _, records)| (agency, records)).collect();
+    let known: Vec<u64> =
+        spec.agencies.iter().filter_map(|name| counts.get(name).copied()).collect();
     let sum = known.iter().fold(0u64, |sum, records| sum.saturating_add(*records));
-    let usual = sum.checked_div(known.len() as u64).unwrap_or(STAND_IN_RECORDS);
-    let declared: Vec<u64> =
-        spec.agencies.iter().map(|name| own.get(name).copied().unwrap_or(usual)).collect();
-    let unknown: Vec<&str> =
-        spec.agencies.iter().filter(|name| !own.contains_key(*name)).map(String::as_str).collect();
+    let mean_records = sum.checked_div(known.len() as u64).unwrap_or(PLACEHOLDER_RECORDS);
+    let declared: Vec<u64> = spec
+        .agencies
+        .iter()
+        .map(|name| counts.get(name).copied().unwrap_or(mean_records))
+        .collect();
+    let unknown: Vec<&str> = spec
+        .agencies
+        .iter()
+        .filter(|name| !counts.contains_key(*name))
+        .map(String::as_str)
+        .collect();
     let assumed = (!unknown.is_empty()).then(|| {
         format!(
-            "note: {} {} not offered {:?} yet: {usual} records each are assumed for the settings that the job omits",
+            "note: {} {} not offered {:?} yet: {mean_records} records each are assumed for the settings that the job omits",
             short_list(&unknown),
             if unknown.len() == 1 { "has" } else { "have" },
             spec.dataset
         )
     });
-    let chosen = spec.settle(&declared);
+    let chosen = spec.resolve_defaults(&declared);
     // Mention the assumed counts only if a choice depended on them.
     let chosen = chosen.map(|chosen| [assumed, Some(format!("note: {chosen}"))]);
     chosen.into_iter().flatten().flatten().collect()
@@ -74,9 +86,9 @@ mod tests {
         let (dataset, agencies) = (spec.dataset.clone(), spec.agencies.clone());
         let offer =
             |agency: &String, dataset: &str, records| (agency.clone(), dataset.to_owned(), records);
-        let choose = |offered: Vec<Declared>| {
+        let choose = |offered: Vec<DeclaredCount>| {
             let mut job = spec.clone();
-            let notes = choose(&mut job, offered);
+            let notes = choose_defaults(&mut job, offered);
             assert!(!job.open.any());
             (job, notes.join("\n"))
         };
@@ -84,14 +96,14 @@ mod tests {
             |records| agencies.iter().map(|a| offer(a, &dataset, records)).collect::<Vec<_>>();
         let (few, notes) = choose(all(200));
         assert!(notes.contains("rounds = ") && !notes.contains("assumed"), "{notes}");
-        assert_eq!(few, spec.settled(&[200; 5]));
+        assert_eq!(few, spec.with_resolved_defaults(&[200; 5]));
         // A single declared count is assumed for all agencies, and counts of other datasets are ignored.
         let (same, notes) = choose(vec![offer(&agencies[0], &dataset, 200)]);
         assert!(notes.contains("200 records each are assumed"), "{notes}");
         assert_eq!(same, few);
         let (none, notes) = choose(vec![offer(&agencies[0], "other", 200)]);
         assert!(notes.contains("10000 records each are assumed"), "{notes}");
-        assert_eq!(none, spec.settled(&[STAND_IN_RECORDS; 5]));
+        assert_eq!(none, spec.with_resolved_defaults(&[PLACEHOLDER_RECORDS; 5]));
         assert_ne!(none, few);
     }
 
@@ -99,7 +111,7 @@ mod tests {
     fn a_job_that_says_everything_is_left_alone() {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         let before = spec.clone();
-        assert!(choose(&mut spec, []).is_empty());
+        assert!(choose_defaults(&mut spec, []).is_empty());
         assert_eq!(spec, before);
     }
 }

@@ -7,7 +7,7 @@ use tributary_job::Plan;
 use tributary_job::spec::TrainingSpec;
 
 /// The size in bytes above which the submitter gets a note.
-const MUCH: u64 = 1 << 30;
+const NOTE_THRESHOLD_BYTES: u64 = 1 << 30;
 
 /// Peak resource use, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,12 +23,12 @@ impl ResourceEstimate {
     ///
     /// A round holds the packed sum, and the encoded state while an agency fetches it. The peak is usually at a
     /// restart, which holds both the encoded and the decoded state.
-    pub fn of(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
+    pub fn from_plan(plan: &Plan, training: &TrainingSpec, uploads: NonZeroUsize) -> Self {
         let (main, state) = (plan.main(), plan.state_bytes(training).1 as u64);
         let packed = main.lanes().packed_bytes(main.vector_len as usize) as u64;
         // Compact encoding inverts the rotation of the whole sum in 64-bit values.
-        let turned = main.rotation_key.map_or(0, |_| 8 * u64::from(main.vector_len));
-        let memory = state + state.max(packed + turned);
+        let rotation_buffer = main.rotation_key.map_or(0, |_| 8 * u64::from(main.vector_len));
+        let memory = state + state.max(packed + rotation_buffer);
         // The state before and after a round, and the unfinished uploads.
         let scratch = packed.saturating_mul(uploads.get() as u64).saturating_add(2 * state);
         // A round is written to the write-ahead log first, and then to the database.
@@ -38,10 +38,10 @@ impl ResourceEstimate {
     }
 
     /// Returns a note for the submitter, or `None` for a small job.
-    pub fn in_words(self) -> Option<String> {
+    pub fn to_note(self) -> Option<String> {
         let Self { memory, disk } = self;
         let gigabytes = |bytes: u64| bytes as f64 / 1e9;
-        (memory.max(disk) > MUCH).then(|| {
+        (memory.max(disk) > NOTE_THRESHOLD_BYTES).then(|| {
             format!(
                 "note: the aggregator needs up to {:.1} GB of memory for it, and {:.1} GB of disk",
                 gigabytes(memory),
@@ -73,7 +73,7 @@ mod tests {
         assert!(parameters > 0.999 * MAX_PARAMETERS as f64);
         let uploads = NonZeroUsize::new(uploads).unwrap();
         let ResourceEstimate { memory, disk } =
-            ResourceEstimate::of(plan, &job.spec().training, uploads);
+            ResourceEstimate::from_plan(plan, &job.spec().training, uploads);
         let vectors = f64::from(plan.rounds + 2) + uploads.get() as f64;
         let sums = vectors * f64::from(plan.main().lane_bits()) / 8.0;
         let memory = (memory as f64 / parameters).round() as u64;
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn small_jobs_need_no_word() {
-        let estimate = |memory, disk| ResourceEstimate { memory, disk }.in_words();
+        let estimate = |memory, disk| ResourceEstimate { memory, disk }.to_note();
         assert_eq!(estimate(1 << 20, 1 << 29), None);
         let words = estimate(11_800_000_000, 5_000_000_000).unwrap();
         assert!(words.contains("11.8 GB of memory") && words.contains("5.0 GB of disk"), "{words}");

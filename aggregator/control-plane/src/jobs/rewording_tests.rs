@@ -11,7 +11,7 @@ use tributary_wire::session::{RefusalCode, RefusalDetail};
 use super::reasons;
 use super::status::JobStatus;
 use crate::jobs::StoredJob;
-use crate::query::{Ended, Words};
+use crate::query::{ProgressMessages, WaitOutcome};
 
 /// Stands for every reworded sentence.
 const REWORDED: &str = "Ganz andere Worte";
@@ -22,14 +22,14 @@ async fn stored(commit: Commit) -> JobStatus {
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     store.submit("a", "toy", "spec", "local", 1, None).await.unwrap();
     store.commit("a", &commit).await.unwrap();
-    JobStatus::of(&StoredJob::new(store.job("a").await.unwrap().unwrap()))
+    JobStatus::from_job(&StoredJob::new(store.job("a").await.unwrap().unwrap()))
 }
 
 /// A status as a client reads it that knows none of these fields.
 fn read_without(status: &JobStatus, unknown: &[&str]) -> JobStatus {
     let mut sent = status.to_wire().unwrap();
     sent.as_object_mut().unwrap().retain(|name, _| !unknown.contains(&name.as_str()));
-    JobStatus::from_afar(&sent.to_string()).unwrap()
+    JobStatus::from_remote_json(&sent.to_string()).unwrap()
 }
 
 /// A status at the aggregator, at today's client, and at a released client, which has only the sentences.
@@ -42,8 +42,8 @@ fn readers(status: JobStatus) -> [JobStatus; 3] {
 
 /// Returns the query driver's next action, without any displayed text.
 fn decision(status: &JobStatus) -> String {
-    match Ended::of(status, true) {
-        Ok(Some(Ended::Refused(refused))) => {
+    match WaitOutcome::from_status(status, true) {
+        Ok(Some(WaitOutcome::Refused(refused))) => {
             let RefusalReason { code, detail, .. } = refused.reason;
             format!("refused by {}: {code:?}, {detail:?}", refused.agency)
         }
@@ -111,7 +111,7 @@ async fn a_code_overrules_a_sentence_that_looks_like_another_reason() {
     let state = Some((JobState::Failed, "ua refuses the job: budget-spent".to_owned()));
     let reason_code = reasons::encode(&EndReason::Other);
     let status = stored(Commit { state, reason_code, ..Commit::default() }).await;
-    assert!(Ended::of(&status, true).is_err(), "no agency is left out");
+    assert!(WaitOutcome::from_status(&status, true).is_err(), "no agency is left out");
 }
 
 #[tokio::test]
@@ -121,7 +121,7 @@ async fn a_reworded_step_still_names_who_waits_for_a_steward() {
     let progress = Some(serde_json::to_string(&progress).unwrap());
     let state = Some((JobState::Training, String::new()));
     for status in readers(stored(Commit { state, progress, ..Commit::default() }).await) {
-        let lines = Words::default().new_lines(&status, Duration::ZERO);
+        let lines = ProgressMessages::default().new_lines(&status, Duration::ZERO);
         assert!(lines[0].starts_with("ua waits for a person"), "{lines:?}");
     }
 }
@@ -141,7 +141,10 @@ async fn reasons_of_a_newer_aggregator_are_harmless() {
     sent["end_reason"] = json!({"code": "eclipse", "minutes": 7});
     sent["wait_reason"] = Value::from("eclipse");
     sent["deferrals"] = json!([{"agency": "ua", "refusal": "eclipse", "text": "it is dark"}]);
-    let status = JobStatus::from_afar(&sent.to_string()).unwrap();
+    let status = JobStatus::from_remote_json(&sent.to_string()).unwrap();
     assert_eq!((&status.wait_reason, &status.end_reason), (&None, &Some(EndReason::Other)));
-    assert_eq!(Words::default().new_lines(&status, Duration::ZERO), ["ua waits: it is dark"]);
+    assert_eq!(
+        ProgressMessages::default().new_lines(&status, Duration::ZERO),
+        ["ua waits: it is dark"]
+    );
 }

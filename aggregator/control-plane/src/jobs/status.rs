@@ -8,7 +8,7 @@ use tributary_coordinator::Progress;
 use tributary_model_files::card::Fairness;
 use tributary_render::Section;
 use tributary_store::{Job, JobState, Topic};
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::reasons::{
     AgencyRefusal, EndReason, PauseReason, WaitReason, ignore_unknown, released,
 };
@@ -16,7 +16,7 @@ use tributary_wire::reasons::{
 use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::job_names::hash_of;
 use crate::jobs::{StoredJob, reasons};
-use crate::text::clean;
+use crate::text::sanitize_json;
 
 /// Digits of a job's hash that agencies' nodes show.
 const SHOWN_DIGITS: usize = 12;
@@ -119,13 +119,13 @@ pub struct JobStatus {
 
 impl JobStatus {
     /// Builds the status from a stored job, without its queue position and project: see
-    /// [`QueuePositions`](crate::jobs::arrange::QueuePositions).
-    pub fn of(job: &StoredJob) -> Self {
-        Self::about(job, job.topic())
+    /// [`QueuePositions`](crate::jobs::queue::QueuePositions).
+    pub fn from_job(job: &StoredJob) -> Self {
+        Self::with_topic(job, job.topic())
     }
 
     /// Builds the status from a row whose topic is known already.
-    pub fn about(job: &Job, topic: Topic) -> Self {
+    pub fn with_topic(job: &Job, topic: Topic) -> Self {
         let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
         let code = job.reason_code.as_deref();
         let deferrals =
@@ -140,7 +140,7 @@ impl JobStatus {
             dataset: topic.dataset,
             project: None,
             purpose: topic.purpose,
-            submitted_at: utc(job.submitted_at),
+            submitted_at: format_utc(job.submitted_at),
             submitter: job.submitter.clone(),
             state: job.state,
             reason: job.reason.clone(),
@@ -164,7 +164,7 @@ impl JobStatus {
             archived_at: ArchiveSummary::from_job(job)
                 .ok()
                 .flatten()
-                .map(|summary| utc(summary.at)),
+                .map(|summary| format_utc(summary.at)),
             lost_objects: Vec::new(),
             from_job: job.from_job.clone(),
             fairness: None,
@@ -227,17 +227,17 @@ impl JobStatus {
 
     /// Moves agencies whose nodes refuse to connect from `missing` to `sits_out`, because their absence is not a
     /// network failure.
-    pub fn stay_away(&mut self, away: &BTreeMap<String, i64>) {
+    pub fn mark_refusing_agencies(&mut self, away: &BTreeMap<String, i64>) {
         for (agency, since) in away {
             if self.missing.contains(agency) {
                 self.missing.retain(|missing| missing != agency);
-                self.sits_out.insert(agency.clone(), stays_away(*since));
+                self.sits_out.insert(agency.clone(), describe_stale_ledger(*since));
             }
         }
     }
 
     /// Marks the job as stalled by the aggregator, and clears the stale lists of agencies that it was waiting for.
-    pub fn stand_still(&mut self, why: &str) {
+    pub fn mark_stalled(&mut self, why: &str) {
         // A damaged job does not resume when the store is back.
         if self.pause_reason == Some(PauseReason::Damaged) {
             return;
@@ -256,13 +256,13 @@ impl JobStatus {
     ///
     /// # Errors
     /// If this is not a status.
-    pub fn from_afar(json: &str) -> Result<Self, serde_json::Error> {
+    pub fn from_remote_json(json: &str) -> Result<Self, serde_json::Error> {
         let mut status: Value = serde_json::from_str(json)?;
         // The job file keeps its newlines, tabs and joining characters.
         let file = status.get("specification").and_then(Value::as_str).map(|text| {
             text.replace(|letter: char| letter.is_control() && !"\n\t".contains(letter), " ")
         });
-        clean(&mut status);
+        sanitize_json(&mut status);
         let mut read =
             Self { specification: file, ..Self::deserialize(&status)? }.with_reason_of_state();
         // An older aggregator has these only in the step's sentence.
@@ -294,7 +294,7 @@ impl JobStatus {
     }
 
     /// Describes the state, the progress, and whether the job is held or retired.
-    pub fn stands(&self) -> String {
+    pub fn describe_state(&self) -> String {
         let mut words = self.state_word();
         if self.rounds > 0 {
             words += &format!(", round {} of {}", self.round, self.rounds);
@@ -324,12 +324,12 @@ impl JobStatus {
             ("dataset", self.dataset.clone()),
             ("project", self.project.clone().unwrap_or_default()),
             ("purpose", self.purpose.clone()),
-            ("submitted by", self.submitted()),
+            ("submitted by", self.describe_submission()),
             ("continues", self.from_job.clone().unwrap_or_default()),
             ("reason", self.reason.clone()),
             ("before it", self.before.join(", ")),
             ("archived", self.archived_at.clone().unwrap_or_default()),
-            ("lost objects", self.lost_in_words()),
+            ("lost objects", self.describe_lost_objects()),
         ];
         if self.state == JobState::Training {
             facts.extend([
@@ -342,12 +342,12 @@ impl JobStatus {
         let sits_out = self.sits_out.iter();
         facts.extend(sits_out.map(|(agency, why)| ("sits out", format!("{agency}: {why}"))));
         facts.push(("survivors", self.survivors_last.join(", ")));
-        facts.push(("groups", self.groups_in_words()));
-        Section::new("Status").about(&self.to_line()).facts(facts)
+        facts.push(("groups", self.describe_fairness()));
+        Section::new("Status").with_subject(&self.to_line()).facts(facts)
     }
 
     /// Describes the submitter and the submission time.
-    pub fn submitted(&self) -> String {
+    pub fn describe_submission(&self) -> String {
         match self.submitted_at.get(..16) {
             Some(minute) => format!("{} on {} UTC", self.submitter, minute.replace('T', " at ")),
             None => self.submitter.clone(),
@@ -355,7 +355,7 @@ impl JobStatus {
     }
 
     /// The first few of its lost values, with what to do; empty if there are none.
-    fn lost_in_words(&self) -> String {
+    fn describe_lost_objects(&self) -> String {
         let (shown, others) = self.lost_objects.split_at(self.lost_objects.len().min(SHOWN_LOST));
         let others =
             if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
@@ -366,23 +366,23 @@ impl JobStatus {
     }
 
     /// Whether the model passes its gate; empty where groups are not compared.
-    fn groups_in_words(&self) -> String {
+    fn describe_fairness(&self) -> String {
         let Some(found) = &self.fairness else { return String::new() };
-        format!("{} (`aggregator fairness show {}`)", Fairness::in_short(found), self.id)
+        format!("{} (`aggregator fairness show {}`)", Fairness::summarise_json(found), self.id)
     }
 }
 
 /// Explains why a job is stalled, given the cause from [`Store::stalled_jobs`](tributary_store::Store::stalled_jobs).
-pub(crate) fn cannot_write(cause: &str) -> String {
+pub(crate) fn describe_write_failure(cause: &str) -> String {
     format!("the aggregator cannot write its state, {cause}")
 }
 
 /// Explains that a node refuses to connect because its budget ledger is behind the agency's last known head.
-pub fn stays_away(since: i64) -> String {
+pub fn describe_stale_ledger(since: i64) -> String {
     format!(
         "its node has refused to connect since {}, because its budget ledger is out of date; the agency must act \
          (`agency-node status`)",
-        utc(since)
+        format_utc(since)
     )
 }
 
@@ -421,12 +421,12 @@ mod tests {
     fn people_read_cancelled_and_programs_failed() {
         let ended = |reason: &str| {
             let json = OLDER.replace(r#""waiting""#, r#""failed""#);
-            JobStatus::from_afar(&json.replace("waiting for agencies", reason)).unwrap()
+            JobStatus::from_remote_json(&json.replace("waiting for agencies", reason)).unwrap()
         };
         let cancelled = ended("cancelled by ada");
         assert_eq!(cancelled.to_line(), "toy-1  toy  cancelled");
         assert_eq!(cancelled.to_wire().unwrap()["state"], "failed");
-        assert_eq!(ended("no quorum").stands(), "failed");
+        assert_eq!(ended("no quorum").describe_state(), "failed");
     }
 
     #[test]
@@ -434,13 +434,13 @@ mod tests {
         let status = OLDER
             .replace("toy: nih", r"toy: \u001b[2Jnih\u202e")
             .replace(r#""sits_out":{}"#, r#""sits_out":{"va\u0007":"late\r"}"#);
-        let status = JobStatus::from_afar(&status).unwrap();
+        let status = JobStatus::from_remote_json(&status).unwrap();
         assert_eq!(status.reason, "waiting for agencies with dataset toy:  [2Jnih ");
         assert_eq!(status.sits_out["va "], "late ");
-        assert_eq!(JobStatus::from_afar(OLDER).unwrap().id, "toy-1");
+        assert_eq!(JobStatus::from_remote_json(OLDER).unwrap().id, "toy-1");
         // The job file is preserved exactly, because changing a character in a value would name a different group.
         let file = r#""specification":"a = \"\u0645\u200c\"\n\u001b","id""#;
-        let status = JobStatus::from_afar(&OLDER.replacen("\"id\"", file, 1)).unwrap();
+        let status = JobStatus::from_remote_json(&OLDER.replacen("\"id\"", file, 1)).unwrap();
         assert_eq!(status.specification.unwrap(), "a = \"\u{645}\u{200c}\"\n ");
     }
 }

@@ -53,8 +53,8 @@ impl StoredJob {
     }
 
     /// Whether the job is a query. Returns false for a damaged job; access checks must use [`Self::spec`].
-    pub fn is_known_question(&self) -> bool {
-        self.spec().is_ok_and(JobSpec::is_question)
+    pub fn is_known_query(&self) -> bool {
+        self.spec().is_ok_and(JobSpec::is_query)
     }
 
     /// The dataset and the purpose, for lists. The purpose of a damaged job says that it is damaged.
@@ -90,7 +90,7 @@ fn topic(spec: &JobSpec) -> Topic {
 
 fn parse(row: &Job) -> Result<JobSpec, DamagedJob> {
     JobSpec::from_toml(&row.specification).or_else(|error| {
-        let manifest = row.manifest.as_deref().and_then(|text| tributary_job::json::manifest(text).ok());
+        let manifest = row.manifest.as_deref().and_then(|text| tributary_job::json::parse_manifest(text).ok());
         let (job, problem) = (row.id.clone(), error.to_string());
         tracing::warn!(%job, ?problem, uses_manifest = manifest.is_some(), "a stored job file cannot be read");
         manifest.map(|manifest| manifest.spec).ok_or(DamagedJob { job, problem })
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
     use crate::fixtures::jobs::manifest;
     use crate::fixtures::projects::{ADA, EVE, actor};
-    use crate::jobs::{arrange, cancellation, job_names};
+    use crate::jobs::{cancellation, job_names, queue};
     use crate::models::fairness;
     use crate::studies::check_results;
     use crate::view::View;
@@ -123,7 +123,7 @@ mod tests {
     #[tokio::test]
     async fn a_damaged_job_is_listed_as_damaged_and_can_be_cancelled() {
         let (_dir, store) = store().await;
-        let listed = arrange::statuses(&View::whole(&store)).await.unwrap();
+        let listed = queue::statuses(&View::whole(&store)).await.unwrap();
         assert_eq!(listed.len(), 2);
         assert_eq!((&*listed[0].id, &*listed[0].dataset), ("good", "toy"));
         assert_eq!((&*listed[1].id, &*listed[1].purpose), ("damaged", UNKNOWN_PURPOSE));
@@ -137,7 +137,7 @@ mod tests {
     async fn another_researcher_gets_no_results_of_a_job_whose_study_is_unknown() {
         let (_dir, store) = store().await;
         let check = async |id, who: &str| {
-            let job = job_names::job(&View::whole(&store), id).await.unwrap();
+            let job = job_names::find_by_id(&View::whole(&store), id).await.unwrap();
             check_results(&store, &job, &who.parse().unwrap()).await
         };
         check("good", EVE).await.unwrap();
@@ -149,14 +149,14 @@ mod tests {
     #[tokio::test]
     async fn the_manifest_replaces_a_damaged_file() {
         let (_dir, store) = store().await;
-        let before = arrange::statuses(&View::whole(&store)).await.unwrap();
+        let before = queue::statuses(&View::whole(&store)).await.unwrap();
         assert_eq!(before[1].purpose, UNKNOWN_PURPOSE);
         let spec = JobSpec::from_toml(JOB).unwrap();
         let begun = Commit { manifest: Some(manifest(spec.clone())), ..Commit::default() };
         store.commit("damaged", &begun).await.unwrap();
         let view = View::whole(&store);
-        let job = job_names::job(&view, "damaged").await.unwrap();
+        let job = job_names::find_by_id(&view, "damaged").await.unwrap();
         assert_eq!(job.spec().unwrap().agencies, spec.agencies);
-        assert_eq!(arrange::statuses(&view).await.unwrap()[1].dataset, "toy");
+        assert_eq!(queue::statuses(&view).await.unwrap()[1].dataset, "toy");
     }
 }

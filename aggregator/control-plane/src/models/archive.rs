@@ -15,7 +15,7 @@ use tributary_evidence::{EvidenceError, RECORD, RunDir};
 use tributary_ledger::Head;
 use tributary_store::{CertifiedState, Commit, JobState, Store, StoreError};
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::jobs::archived::{ArchiveSummary, require_data};
 use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, job_names};
@@ -32,7 +32,7 @@ const LAST_STATE: &str = "last-state";
 
 /// A job that was archived.
 #[derive(Debug)]
-pub struct Archived {
+pub struct ArchivedJob {
     /// The folder of its evidence.
     pub folder: PathBuf,
     /// Why that evidence does not verify, if it was allowed not to.
@@ -51,13 +51,16 @@ pub async fn archive(
     out: &Path,
     allow_incomplete: bool,
     actor: &Actor,
-) -> anyhow::Result<Archived> {
-    check(job)?;
+) -> anyhow::Result<ArchivedJob> {
+    check_archivable(job)?;
     let successors = store.successors(&job.id).await?.join(", ");
-    ensure!(successors.is_empty(), "its model is the starting point of {successors}: archive that first");
+    ensure!(
+        successors.is_empty(),
+        "its model is the starting point of {successors}: archive that first"
+    );
     let folder = std::path::absolute(out.join(&job.id))?;
     tributary_files::create_folder(&folder)?;
-    let record_length = store.record_length(&job.id).await?;
+    let record_length = store.job_log_length(&job.id).await?;
     check_earlier_record(store, job, &folder).await?;
     let mut summary = ArchiveSummary {
         at: unix_now(),
@@ -77,7 +80,8 @@ pub async fn archive(
         let runs = |(agency, own): (_, Vec<u32>)| (agency, ArchiveSummary::runs(&own));
         (summary.rounds, summary.attendance) = (rounds, by_agency.into_iter().map(runs).collect());
     }
-    let status = JobStatus { specification: Some(job.specification.clone()), ..JobStatus::of(job) };
+    let status =
+        JobStatus { specification: Some(job.specification.clone()), ..JobStatus::from_job(job) };
     fs::write(folder.join(DESCRIPTION), serde_json::to_vec_pretty(&status)?)
         .and_then(|()| sync_tree(&folder))
         .and_then(|()| tributary_files::sync_folder(out))
@@ -86,16 +90,16 @@ pub async fn archive(
     let is_removed = store.archive_job(&job.id, record_length, &json, summary.at).await?;
     ensure!(is_removed, "it changed while it was being archived: try again");
     let head = summary.head.map(|head| format!("{}:{}", head.length, head.hash));
-    let event = Act::JobArchived { job: job.id.clone(), folder: summary.folder, head };
-    actor.note(store, event).await?;
-    Ok(Archived { folder, defect })
+    let event = AuditEvent::JobArchived { job: job.id.clone(), folder: summary.folder, head };
+    actor.log_event(store, event).await?;
+    Ok(ArchivedJob { folder, defect })
 }
 
 /// Checks the conditions for archiving that depend only on the job's row.
 ///
 /// # Errors
 /// With the reason why the job cannot be archived.
-pub fn check(job: &StoredJob) -> anyhow::Result<()> {
+pub fn check_archivable(job: &StoredJob) -> anyhow::Result<()> {
     ensure!(job.archive.is_none(), "it is already archived");
     let is_over = matches!(job.state, JobState::Done | JobState::Failed);
     ensure!(is_over, "it is {}: wait for it to end, or cancel it", job.state);
@@ -118,8 +122,9 @@ pub async fn unarchive(
     let summary = ArchiveSummary::from_job(job)?;
     let summary = summary.with_context(|| format!("job {id} is not archived"))?;
     if let Some(earlier) = &job.from_job {
-        let earlier = job_names::job(&View::whole(store), earlier).await?;
-        require_data(&earlier).context("the job whose model it continues must be restored first")?;
+        let earlier = job_names::find_by_id(&View::whole(store), earlier).await?;
+        require_data(&earlier)
+            .context("the job whose model it continues must be restored first")?;
     }
     if let Some(manifest) = &job.manifest {
         let head = summary.head.context("its evidence was incomplete when it was archived")?;
@@ -146,17 +151,17 @@ pub async fn unarchive(
         store.commit(id, &Commit { record, certified, ..Commit::default() }).await?;
     }
     store.finish_unarchive(id).await?;
-    Ok(actor.note(store, Act::JobUnarchived { job: id.clone() }).await?)
+    Ok(actor.log_event(store, AuditEvent::JobUnarchived { job: id.clone() }).await?)
 }
 
 /// Refuses a folder whose job log has entries that the state lacks, as after the restore of an older backup.
 async fn check_earlier_record(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<()> {
     let path = folder.join(RECORD);
-    let earlier = tributary_files::if_there(fs::read(&path));
+    let earlier = tributary_files::if_exists(fs::read(&path));
     let Some(earlier) = earlier.with_context(|| format!("reading {}", path.display()))? else {
         return Ok(());
     };
-    let record = store.record(&job.id).await?.join("\n") + "\n";
+    let record = store.job_log(&job.id).await?.join("\n") + "\n";
     ensure!(
         record.as_bytes().starts_with(&earlier),
         "{} has entries that this state lacks, as after the restore of an older backup: keep that folder, and name \
@@ -175,7 +180,7 @@ async fn place_evidence(
     allow_incomplete: bool,
 ) -> anyhow::Result<Result<Head, String>> {
     let remedy = "`--allow-incomplete` archives what is left of it";
-    let staging = StagingFolder::beside(&folder.join("evidence"))?;
+    let staging = StagingFolder::create_beside(&folder.join("evidence"))?;
     let staged = staging.path();
     if let Err(error) = write_evidence(store, job, staged, allow_incomplete).await {
         return Err(match error.downcast_ref() {
@@ -187,7 +192,7 @@ async fn place_evidence(
     if let Err(defect) = &outcome {
         ensure!(allow_incomplete, "its evidence does not verify: {defect}; {remedy}");
         ensure!(
-            split_defect(replay(RunDir::at(folder)).await)?.is_err(),
+            split_defect(replay(RunDir::new(folder)).await)?.is_err(),
             "{} has complete evidence of it, which incomplete evidence must not replace: keep that folder, and name \
              another archive with --out",
             folder.display()
@@ -245,21 +250,23 @@ async fn write_evidence(
             }
         }
     }
-    FileReceiver::new(files.stream()).evidence(folder).await
+    FileReceiver::new(files.stream()).save_evidence(folder).await
 }
 
 /// Replays the written evidence, and checks that it rebuilds the stored model unless that is lost.
 async fn verify(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<Replay> {
-    let replay = replay(RunDir::at(folder)).await?;
+    let replay = replay(RunDir::new(folder)).await?;
     match store.state(&job.id).await {
         Err(StoreError::BadObject { .. }) => {}
-        stored => ensure!(stored? == final_state(&replay)?, "it does not reproduce the stored model"),
+        stored => {
+            ensure!(stored? == final_state(&replay)?, "it does not reproduce the stored model")
+        }
     }
     Ok(replay)
 }
 
 async fn replay(run: RunDir) -> anyhow::Result<Replay> {
-    Ok(tokio::task::spawn_blocking(move || Replay::of(&run)).await??)
+    Ok(tokio::task::spawn_blocking(move || Replay::verify(&run)).await??)
 }
 
 /// The state after the last certified round, as the store keeps it.
@@ -312,7 +319,7 @@ mod tests {
         assert!(!is_defect(
             StoreError::Objects {
                 place: "a bucket".into(),
-                cause: FailureCause::Away,
+                cause: FailureCause::Unreachable,
                 problem: String::new()
             }
             .into()

@@ -3,8 +3,8 @@
 //! `tributary-job` decides whether the two jobs are compatible, and every agency checks that again.
 
 use bytes::Bytes;
-use tributary_job::model::start::fits;
-use tributary_job::{Job, JobSpec, Manifest, Origin, Start, StartError, StartModel};
+use tributary_job::model::start::check_continuation;
+use tributary_job::{Job, JobSpec, Manifest, Predecessor, Start, StartError, StartModel};
 use tributary_store::{JobState, Store};
 
 use crate::error::OperationError;
@@ -33,26 +33,31 @@ pub struct Predecessor {
 ///
 /// # Errors
 /// [`OperationError::Unknown`] and [`OperationError::Refused`] with the reason.
-pub async fn check(store: &Store, id: &str, spec: &JobSpec) -> Result<(), OperationError> {
-    let job = over(store, id).await?;
+pub async fn check_can_continue(
+    store: &Store,
+    id: &str,
+    spec: &JobSpec,
+) -> Result<(), OperationError> {
+    let job = load_finished_job(store, id).await?;
     if store.summed_rounds(id).await?.is_empty() {
-        return Err(nothing(id));
+        return Err(no_model_error(id));
     }
-    let other = read(&job)?;
-    fits(other.manifest(), spec).map_err(|e| OperationError::Refused(e.to_string()))?;
-    fairness::gate::check_next(store, id, &other, spec).await
+    let other = parse_manifest(&job)?;
+    check_continuation(other.manifest(), spec)
+        .map_err(|e| OperationError::Refused(e.to_string()))?;
+    fairness::gate::check_continuation(store, id, &other, spec).await
 }
 
 impl Predecessor {
     /// Loads the job `id` with its certified state.
     ///
     /// # Errors
-    /// As [`check`], except that compatibility is not checked.
+    /// As [`check_can_continue`], except that compatibility is not checked.
     pub async fn load(store: &Store, id: &str) -> Result<Self, OperationError> {
-        let job = over(store, id).await?;
-        let state = store.state(id).await?.ok_or_else(|| nothing(id))?;
+        let job = load_finished_job(store, id).await?;
+        let state = store.state(id).await?.ok_or_else(|| no_model_error(id))?;
         let (round, certificate) = (state.round, state.certificate);
-        Ok(Self { job: read(&job)?, round, state: state.bytes.into(), certificate })
+        Ok(Self { job: parse_manifest(&job)?, round, state: state.bytes.into(), certificate })
     }
 
     /// Returns the reference to this job for the next job's manifest.
@@ -60,7 +65,7 @@ impl Predecessor {
     /// # Errors
     /// If what is stored cannot be read.
     pub fn start(&self) -> Result<Start, StartError> {
-        Start::of(&self.job, &self.certificate)
+        Start::from_certificate(&self.job, &self.certificate)
     }
 
     /// The model that the next job begins with.
@@ -68,18 +73,18 @@ impl Predecessor {
     /// # Errors
     /// If the jobs are incompatible, or the stored data is inconsistent.
     pub fn model(&self, next: &Manifest) -> Result<StartModel, StartError> {
-        Origin::of(next, self.job.text().as_bytes(), &self.certificate)?.model(&self.state)
+        Predecessor::verify(next, self.job.text().as_bytes(), &self.certificate)?.model(&self.state)
     }
 }
 
 /// Returns the paths and contents of the predecessor's manifest and certificate for the next job's evidence.
 ///
 /// # Errors
-/// As [`check`], except that compatibility is not checked.
+/// As [`check_can_continue`], except that compatibility is not checked.
 pub async fn documents(store: &Store, id: &str) -> Result<[(String, Vec<u8>); 2], OperationError> {
-    let job = over(store, id).await?;
-    let certificate = store.state_certificate(id).await?.ok_or_else(|| nothing(id))?;
-    let manifest = read(&job)?.text().as_bytes().to_vec();
+    let job = load_finished_job(store, id).await?;
+    let certificate = store.state_certificate(id).await?.ok_or_else(|| no_model_error(id))?;
+    let manifest = parse_manifest(&job)?.text().as_bytes().to_vec();
     Ok([(path("manifest.json"), manifest), (path("certificate.bin"), certificate)])
 }
 
@@ -88,8 +93,8 @@ pub fn path(name: &str) -> String {
     format!("{FOLDER}/{name}")
 }
 
-async fn over(store: &Store, id: &str) -> Result<StoredJob, OperationError> {
-    let job = job_names::job(&View::whole(store), id).await?;
+async fn load_finished_job(store: &Store, id: &str) -> Result<StoredJob, OperationError> {
+    let job = job_names::find_by_id(&View::whole(store), id).await?;
     require_data(&job)?;
     if matches!(job.state, JobState::Done | JobState::Failed) {
         return Ok(job);
@@ -100,15 +105,15 @@ async fn over(store: &Store, id: &str) -> Result<StoredJob, OperationError> {
     )))
 }
 
-fn nothing(id: &str) -> OperationError {
+fn no_model_error(id: &str) -> OperationError {
     OperationError::Refused(format!(
         "job {id} has no certified round, and so no model to continue from: submit the new job without it"
     ))
 }
 
 /// Parses a stored job's manifest.
-pub(crate) fn read(job: &tributary_store::Job) -> Result<Job, OperationError> {
-    let text = job.manifest.as_deref().ok_or_else(|| nothing(&job.id))?;
+pub(crate) fn parse_manifest(job: &tributary_store::Job) -> Result<Job, OperationError> {
+    let text = job.manifest.as_deref().ok_or_else(|| no_model_error(&job.id))?;
     Job::from_canonical(text).map_err(|e| OperationError::Refused(format!("job {}: {e}", job.id)))
 }
 
@@ -125,8 +130,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let refused =
-            async |id: &str, spec: &JobSpec| check(&store, id, spec).await.unwrap_err().to_string();
+        let refused = async |id: &str, spec: &JobSpec| {
+            check_can_continue(&store, id, spec).await.unwrap_err().to_string()
+        };
         assert!(refused("old", &spec).await.contains("no job old"));
         store.submit("old", "toy", JOB, "local", 1, None).await.unwrap();
         assert!(refused("old", &spec).await.contains("is waiting"));
@@ -146,11 +152,11 @@ mod tests {
         let certified = Some(CertifiedState { round: 4, bytes: vec![1, 2], certificate: vec![3] });
         let round = Commit { sum: Some((4, vec![0])), certified, ..Commit::default() };
         store.commit("old", &round).await.unwrap();
-        check(&store, "old", &spec).await.unwrap();
+        check_can_continue(&store, "old", &spec).await.unwrap();
         let mut other = spec.clone();
         other.training.rounds += 5;
         other.agencies.truncate(3);
-        check(&store, "old", &other).await.unwrap();
+        check_can_continue(&store, "old", &other).await.unwrap();
         other.data.features.pop();
         assert!(refused("old", &other).await.contains("data.features must be as in job"));
 

@@ -7,15 +7,15 @@ use tributary_store::{Store, StoreError};
 
 /// Builds the state after `completed` rounds, without parameters. A model card needs only its round count, evaluations
 /// and fairness sums.
-pub fn outline(
+pub fn state_without_parameters(
     plan: &Plan,
     completed: u32,
     sums: &[(u32, Vec<u8>)],
-    checks: &[(u32, Vec<u8>)],
+    group_sums: &[(u32, Vec<u8>)],
 ) -> ModelState {
     let evaluations = plan.rules.map(|rules| {
-        let sums = in_units(plan, sums);
-        let best = rules.judge(&sums).best.filter(|_| rules.keep == Keep::Best);
+        let sums = decode_sums(plan, sums);
+        let best = rules.evaluate(&sums).best.filter(|_| rules.keep == Keep::Best);
         let best = best.map(|best| Best { evaluation: best as u32, parameters: Vec::new() });
         Evaluations { sums, best }
     });
@@ -28,12 +28,12 @@ pub fn outline(
         normalisation: Normalisation::identity(0),
         clip_factor: None,
         evaluations,
-        kept_sums: plan.gate.as_ref().map(|_| in_units(plan, checks)),
+        kept_sums: plan.gate.as_ref().map(|_| decode_sums(plan, group_sums)),
     }
 }
 
 /// Published sums (round and packed lanes) as the state carries them: in integer units.
-pub fn in_units(plan: &Plan, sums: &[(u32, Vec<u8>)]) -> Vec<Vec<i64>> {
+pub fn decode_sums(plan: &Plan, sums: &[(u32, Vec<u8>)]) -> Vec<Vec<i64>> {
     let units = |(round, sum): &(u32, Vec<u8>)| {
         let operation = plan.operation(*round)?;
         Some(operation.from_lanes(&operation.unpack(sum)?))
@@ -50,7 +50,7 @@ pub async fn evaluation_sums(
     job: &str,
     plan: &Plan,
 ) -> Result<Vec<(u32, Vec<u8>)>, StoreError> {
-    published(store, job, plan, Operation::measures).await
+    load_sums(store, job, plan, Operation::is_evaluation).await
 }
 
 /// Loads the published sums of a job's fairness rounds so far.
@@ -62,22 +62,23 @@ pub async fn fairness_sums(
     job: &str,
     plan: &Plan,
 ) -> Result<Vec<(u32, Vec<u8>)>, StoreError> {
-    published(store, job, plan, Operation::compares_groups).await
+    load_sums(store, job, plan, Operation::compares_groups).await
 }
 
 /// Loads the published sums of a job's rounds whose operation satisfies `is_selected`.
 ///
 /// # Errors
 /// From the store.
-pub async fn published(
+pub async fn load_sums(
     store: &Store,
     job: &str,
     plan: &Plan,
-    is_meant: fn(Operation) -> bool,
+    is_selected: fn(Operation) -> bool,
 ) -> Result<Vec<(u32, Vec<u8>)>, StoreError> {
-    let is_meant = |round: &u32| plan.operation(*round).is_some_and(|o| is_meant(o.operation));
+    let is_selected =
+        |round: &u32| plan.operation(*round).is_some_and(|o| is_selected(o.operation));
     let mut sums = Vec::new();
-    for round in store.summed_rounds(job).await?.into_iter().filter(is_meant) {
+    for round in store.summed_rounds(job).await?.into_iter().filter(is_selected) {
         sums.extend(store.sum(job, round).await?.map(|sum| (round, sum)));
     }
     Ok(sums)

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use tributary_daemon::follow::ends_soon;
+use tributary_daemon::notifications::expires_soon;
 use tributary_store::{Store, StoreError};
 use tributary_transport::pki::certificate::{Validity, leaf_from_pem, utc, validity};
 
-use crate::audit::Act;
+use crate::audit::AuditEvent;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::identity::authorities::Authorities;
 
 /// Warning period for the authority. It is long because a rotation involves every member.
-const OF_AUTHORITY: Duration = Duration::from_secs(90 * 24 * 3600);
+const AUTHORITY_WARNING_PERIOD: Duration = Duration::from_secs(90 * 24 * 3600);
 
 /// A user's certificate with at most this lifetime causes no warning, because the user simply signs in again.
-const SIGN_IN: Duration = Duration::from_secs(7 * 24 * 3600);
+const MAX_SIGN_IN_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The party that a certificate identifies.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,14 +52,14 @@ pub struct Expiry {
 }
 
 /// Returns an audit event for each certificate whose renewal is due.
-pub(super) async fn ending(
+pub(super) async fn expiry_events(
     dir: &DataDir,
     config: &Config,
     store: &Store,
     now: i64,
-) -> Result<Vec<Act>, StoreError> {
+) -> Result<Vec<AuditEvent>, StoreError> {
     let due = in_use(dir, config, store, now).await?.into_iter().filter(|one| one.is_due);
-    let entry = |Expiry { holder, ends, .. }| Act::CertificateEnds {
+    let entry = |Expiry { holder, ends, .. }| AuditEvent::CertificateEnds {
         whose: holder.to_string(),
         ends: utc(time(ends)),
     };
@@ -81,26 +81,28 @@ pub async fn in_use(
     let mut newest: BTreeMap<String, (SystemTime, SystemTime)> =
         valid.map(|(member, begins, ends)| (member, (time(begins), time(ends)))).collect();
     newest.retain(|member, (begins, ends)| {
-        !member.contains('/') || ends.duration_since(*begins).is_ok_and(|life| life > SIGN_IN)
+        !member.contains('/')
+            || ends.duration_since(*begins).is_ok_and(|life| life > MAX_SIGN_IN_LIFETIME)
     });
-    let pages = config.portal.as_ref().and_then(|portal| portal.certificate.as_ref());
-    let pages =
-        pages.and_then(|file| of_pem(&std::fs::read_to_string(dir.path().join(file)).ok()?));
-    let pages = pages.map(|valid| (Holder::Portal, (valid.not_before, valid.not_after)));
+    let portal_certificate = config.portal.as_ref().and_then(|portal| portal.certificate.as_ref());
+    let portal_certificate = portal_certificate
+        .and_then(|file| parse_validity(&std::fs::read_to_string(dir.path().join(file)).ok()?));
+    let portal_certificate =
+        portal_certificate.map(|valid| (Holder::Portal, (valid.not_before, valid.not_after)));
     let members = newest.into_iter().map(|(member, valid)| (Holder::Member(member), valid));
     let mut all: Vec<Expiry> = members
-        .chain(pages)
+        .chain(portal_certificate)
         .map(|(holder, (begins, ends))| Expiry {
             holder,
             ends: unix(ends),
-            is_due: ends_soon(begins, ends, time(now)),
+            is_due: expires_soon(begins, ends, time(now)),
         })
         .collect();
     let authority = Authorities::load(dir).ok().map(|all| all.serving().not_after());
     all.extend(authority.map(|ends| Expiry {
         holder: Holder::Authority,
         ends: unix(ends),
-        is_due: ends.duration_since(time(now)).unwrap_or_default() < OF_AUTHORITY,
+        is_due: ends.duration_since(time(now)).unwrap_or_default() < AUTHORITY_WARNING_PERIOD,
     }));
     Ok(all)
 }
@@ -115,6 +117,6 @@ fn unix(time: SystemTime) -> i64 {
     i64::try_from(seconds).unwrap_or(i64::MAX)
 }
 
-fn of_pem(pem: &str) -> Option<Validity> {
+fn parse_validity(pem: &str) -> Option<Validity> {
     validity(&leaf_from_pem(pem).ok()?).ok()
 }

@@ -1,17 +1,18 @@
 //! Maps audit events to notifications: their kind for `[[follow]] only`, and their text. Names and reasons in the text
 //! are untrusted input.
 
-use tributary_daemon::follow::Meaning;
+use tributary_daemon::notifications::EventSummary;
 use tributary_ledger::Entry;
 use tributary_wire::reasons::{EndReason, released};
 use tributary_wire::session::StudyAnswer;
 
 /// Returns the notification kind and text of an audit event.
-pub fn of(entry: &Entry) -> Meaning {
-    let said =
+pub fn describe_event(entry: &Entry) -> EventSummary {
+    let text_field =
         |field: &str| entry.body.get(field).and_then(|text| text.as_str()).unwrap_or_default();
-    let [by, job, agency, dataset, reason] = ["by", "job", "agency", "dataset", "reason"].map(said);
-    let study = said("study").get(..12).unwrap_or_default();
+    let [by, job, agency, dataset, reason] =
+        ["by", "job", "agency", "dataset", "reason"].map(text_field);
+    let study = text_field("study").get(..12).unwrap_or_default();
     let is_complete = entry.body.get("complete").is_some_and(|is| *is == true);
     let (kind, text) = match entry.kind.as_str() {
         "job-waits" => ("waits", format!("job {job} waits: {reason}")),
@@ -23,15 +24,15 @@ pub fn of(entry: &Entry) -> Meaning {
         "access-requested" => {
             ("study-requested", format!("{by} requests access to {dataset}: study {study}"))
         }
-        "access-decided" if said("answer") == StudyAnswer::Approved.as_str() => {
+        "access-decided" if text_field("answer") == StudyAnswer::Approved.as_str() => {
             ("study-approved", format!("{agency} has approved study {study}"))
         }
         "access-decided" => (
             "study-declined",
             format!("{agency} has declined study {study}, or withdrawn its approval"),
         ),
-        "revoked" => ("revoked", format!("{by} has revoked {}", said("target"))),
-        "role-ended" => ("revoked", format!("{} has lost that role", said("member"))),
+        "revoked" => ("revoked", format!("{by} has revoked {}", text_field("target"))),
+        "role-ended" => ("revoked", format!("{} has lost that role", text_field("member"))),
         "dataset-withdrawn" => (
             "withdrawn",
             format!(
@@ -40,15 +41,15 @@ pub fn of(entry: &Entry) -> Meaning {
         ),
         "certificate-ends" => (
             "certificate-ends",
-            format!("the certificate of {} expires at {}", said("whose"), said("ends")),
+            format!("the certificate of {} expires at {}", text_field("whose"), text_field("ends")),
         ),
         "agency-away" => {
-            ("agency-away", format!("{agency} has been disconnected since {}", said("since")))
+            ("agency-away", format!("{agency} has been disconnected since {}", text_field("since")))
         }
         "agency-back" => ("agency-back", format!("{agency} has reconnected")),
-        "enrolled" => ("enrolled", format!("{} has enrolled", said("member"))),
+        "enrolled" => ("enrolled", format!("{} has enrolled", text_field("member"))),
         "model-released" => ("model-released", format!("{by} has exported the model of job {job}")),
-        other => return Meaning { kind: None, text: format!("{other}, by {by}") },
+        other => return EventSummary { kind: None, text: format!("{other}, by {by}") },
     };
-    Meaning { kind: Some(kind), text }
+    EventSummary { kind: Some(kind), text }
 }

@@ -12,18 +12,20 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tributary_daemon::follow::{FollowMetrics, Follower, Mailer, Meaning, Sender, Source, Target};
+use tributary_daemon::notifications::{
+    EventSummary, FollowMetrics, Follower, Mailer, Sender, Source, Target,
+};
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 use tributary_store::Store;
 
-use self::watch::Watch;
+use self::watch::EventWatcher;
 use crate::audit::{Actor, SERVICE};
 use crate::config::{Config, NOTICE_KINDS};
 use crate::data_dir::DataDir;
 
 /// Delay before the start is retried after a store error.
-const UNREAD: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Runs the task until it is dropped, which is safe at any moment: the next run, in any process, resumes from the
 /// store. Two concurrent runs append no event twice, but both notify the targets.
@@ -39,14 +41,15 @@ pub async fn run(
         match start(&dir, &config, &store, &metrics).await {
             Ok(follower) => break follower,
             Err(error) => {
-                tracing::warn!(retry_in = ?UNREAD, "follow: notifications cannot start yet: {error:#}")
+                tracing::warn!(retry_in = ?RETRY_DELAY, "follow: notifications cannot start yet: {error:#}")
             }
         }
-        tokio::time::sleep(UNREAD).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     };
     // The settings were checked when they were read.
     let mailer = mailer(&dir, &config).unwrap_or_default();
-    let watch = Watch::new(dir, config.clone(), store.clone(), Actor::new(identity, SERVICE));
+    let watch =
+        EventWatcher::new(dir, config.clone(), store.clone(), Actor::new(identity, SERVICE));
     tokio::select! {
         never = watch.run() => never,
         never = crate::notifications::run(&store, &config, mailer) => never,
@@ -65,12 +68,13 @@ async fn start(
     store: &Store,
     metrics: &FollowMetrics,
 ) -> anyhow::Result<Follower> {
-    Follower::start(Record(store.clone()), targets(dir, config)?, &sender(config), metrics).await
+    Follower::start(AuditLogSource(store.clone()), targets(dir, config)?, &sender(config), metrics)
+        .await
 }
 
 /// Returns the configured notification targets.
 pub fn targets(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Target>> {
-    Target::all(&config.follow, &NOTICE_KINDS, dir.path()).map_err(anyhow::Error::msg)
+    Target::parse_all(&config.follow, &NOTICE_KINDS, dir.path()).map_err(anyhow::Error::msg)
 }
 
 /// Returns this aggregator's sender name in notifications.
@@ -81,27 +85,27 @@ pub fn sender(config: &Config) -> Sender {
 
 /// The audit log as a source of notifications.
 #[derive(Clone)]
-pub struct Record(pub Store);
+pub struct AuditLogSource(pub Store);
 
-impl Source for Record {
+impl Source for AuditLogSource {
     async fn length(&self) -> anyhow::Result<u64> {
-        Ok(self.0.own_length().await?)
+        Ok(self.0.audit_log_length().await?)
     }
 
-    async fn lines(&self, first: u64, most: u32) -> anyhow::Result<Vec<String>> {
-        Ok(self.0.own_lines_from(first, most).await?)
+    async fn lines(&self, first: u64, limit: u32) -> anyhow::Result<Vec<String>> {
+        Ok(self.0.audit_entries_from(first, limit).await?)
     }
 
-    async fn places(&self) -> anyhow::Result<BTreeMap<String, u64>> {
-        Ok(self.0.follow_places().await?)
+    async fn cursors(&self) -> anyhow::Result<BTreeMap<String, u64>> {
+        Ok(self.0.notification_cursors().await?)
     }
 
-    async fn keep(&self, name: &str, place: Option<u64>) -> anyhow::Result<()> {
-        Ok(self.0.set_follow_place(name, place).await?)
+    async fn save_cursor(&self, name: &str, cursor: Option<u64>) -> anyhow::Result<()> {
+        Ok(self.0.set_notification_cursor(name, cursor).await?)
     }
 
-    fn meaning(entry: &Entry) -> Meaning {
-        meaning::of(entry)
+    fn summarize(entry: &Entry) -> EventSummary {
+        meaning::describe_event(entry)
     }
 }
 

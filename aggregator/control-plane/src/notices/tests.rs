@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use tributary_store::{
-    Commit, Connected, JobState, NewCertificate, StoredAnswer, StoredStudy, StoredWithdrawal,
+    Commit, ConnectedAgency, JobState, NewCertificate, StoredAnswer, StoredStudy, StoredWithdrawal,
 };
 
 use super::*;
-use crate::audit::Act;
+use crate::audit::AuditEvent;
 
 const DAY: i64 = 24 * 3600;
 
@@ -28,10 +28,10 @@ impl Scene {
     }
 
     /// Creates a watcher without history, as after a restart.
-    fn watch(&self) -> Watch {
+    fn watch(&self) -> EventWatcher {
         let config = Config::parse("listen = \"127.0.0.1:7443\"\nhosts = [\"here\"]\n").unwrap();
-        Watch::new(
-            DataDir::at(self.folder.path()),
+        EventWatcher::new(
+            DataDir::new_unchecked(self.folder.path()),
             config,
             self.store.clone(),
             self.service.clone(),
@@ -55,7 +55,7 @@ impl Scene {
     }
 
     async fn connect(&self, agencies: &[&str]) {
-        let session = |agency: &&str| Connected {
+        let session = |agency: &&str| ConnectedAgency {
             agency: (*agency).to_owned(),
             since: 0,
             software: "1".into(),
@@ -68,10 +68,11 @@ impl Scene {
 
     /// Kind and text of the entries since the last call.
     async fn news(&mut self) -> Vec<String> {
-        let lines = self.store.own_lines_from(self.read, 100).await.unwrap();
-        self.read = self.store.own_length().await.unwrap();
+        let lines = self.store.audit_entries_from(self.read, 100).await.unwrap();
+        self.read = self.store.audit_log_length().await.unwrap();
         let told = |line: &String| {
-            let Meaning { kind, text } = meaning::of(&serde_json::from_str(line).unwrap());
+            let EventSummary { kind, text } =
+                meaning::describe_event(&serde_json::from_str(line).unwrap());
             assert!(NOTICE_KINDS.contains(&kind.unwrap()));
             format!("{}: {text}", kind.unwrap())
         };
@@ -110,12 +111,12 @@ async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
         .await
         .unwrap();
     let ended =
-        |job: &str| Act::JobEnded { job: job.into(), complete: true, reason: String::new() };
+        |job: &str| AuditEvent::JobEnded { job: job.into(), complete: true, reason: String::new() };
     // The hub logs one event before the watcher does, and another after it.
-    scene.service.note(&store, ended("a")).await.unwrap();
+    scene.service.log_event(&store, ended("a")).await.unwrap();
     let (one, other) = (scene.watch(), scene.watch());
-    tokio::try_join!(one.note_events(), other.note_events()).unwrap();
-    scene.service.note(&store, ended("b")).await.unwrap();
+    tokio::try_join!(one.log_events(), other.log_events()).unwrap();
+    scene.service.log_event(&store, ended("b")).await.unwrap();
     let news = scene.news().await;
     assert_eq!(
         news[..4],
@@ -131,7 +132,7 @@ async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
         "{news:?}"
     );
     answer("nih", "refused").await;
-    one.note_events().await.unwrap();
+    one.log_events().await.unwrap();
     let news = scene.news().await;
     assert!(news.len() == 1 && news[0].starts_with("study-declined: nih"), "{news:?}");
 }
@@ -146,9 +147,9 @@ async fn what_lasts_is_noted_once_after_its_time_and_a_short_absence_never() {
     scene.job("held", JobState::Waiting, "").await;
     scene.store.hold("held", true).await.unwrap();
     let start = Instant::now();
-    let look = async |watch: &mut Watch, seconds: i64| {
+    let look = async |watch: &mut EventWatcher, seconds: i64| {
         let now = start + Duration::from_secs(seconds.unsigned_abs());
-        watch.note_conditions(now, seconds).await.unwrap();
+        watch.log_conditions(now, seconds).await.unwrap();
     };
     let mut watch = scene.watch();
     look(&mut watch, 0).await;
@@ -177,7 +178,7 @@ async fn what_lasts_is_noted_once_after_its_time_and_a_short_absence_never() {
     let state = Some((JobState::Done, String::new()));
     scene.store.commit("a", &Commit { state, ..Commit::default() }).await.unwrap();
     look(&mut watch, 31 * DAY).await;
-    assert!(scene.store.noted_conditions().await.unwrap().is_empty());
+    assert!(scene.store.active_conditions().await.unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -197,7 +198,7 @@ async fn a_job_is_said_to_wait_only_without_new_rounds_and_with_its_real_cause()
             let progress = serde_json::to_string(&progress).ok();
             store.commit("a", &Commit { progress, ..Commit::default() }).await.unwrap();
             now += Duration::from_secs(600);
-            watch.note_conditions(now, 0).await.unwrap();
+            watch.log_conditions(now, 0).await.unwrap();
         }
     };
     let too_few = PauseReason::TooFewAgencies { agencies: Vec::new() };

@@ -8,160 +8,173 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use tributary_coordinator::{JobPhase, Progress};
-use tributary_store::{JobStanding, JobState, Occasion, Store, StoreError};
-use tributary_value::calendar::utc;
+use tributary_store::{JobState, JobStateRow, PendingEvent, Store, StoreError};
+use tributary_value::calendar::format_utc;
 use tributary_wire::reasons::PauseReason;
 use tributary_wire::session::StudyAnswer;
 
 use super::certificates;
-use crate::audit::{AWAY, Act, Actor};
+use crate::audit::{AWAY_PREFIX, Actor, AuditEvent};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::jobs::reasons;
-use crate::jobs::status::cannot_write;
+use crate::jobs::status::describe_write_failure;
 use crate::unix_now;
 
 /// Interval between polls for events.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum interval between checks of conditions. A check reads a row per member, so it runs as rarely as the
 /// configured delays allow.
-const LONGEST_LOOK_SECONDS: u32 = 30;
+const MAX_CHECK_INTERVAL_SECONDS: u32 = 30;
 
-pub(super) struct Watch {
+pub(super) struct EventWatcher {
     dir: DataDir,
     config: Config,
     store: Store,
     service: Actor,
     /// The current conditions, each with its event and time when first observed.
-    seen: BTreeMap<String, (Act, Instant)>,
+    seen: BTreeMap<String, (AuditEvent, Instant)>,
     /// Certified rounds of each open job at the last check.
     rounds: BTreeMap<String, u32>,
 }
 
-impl Watch {
+impl EventWatcher {
     pub(super) fn new(dir: DataDir, config: Config, store: Store, service: Actor) -> Self {
         Self { dir, config, store, service, seen: BTreeMap::new(), rounds: BTreeMap::new() }
     }
 
     pub(super) async fn run(mut self) -> Infallible {
         let times = self.config.notices;
-        let every = (times.waits_seconds.min(times.away_seconds) / 4).min(LONGEST_LOOK_SECONDS);
+        let every =
+            (times.waits_seconds.min(times.away_seconds) / 4).min(MAX_CHECK_INTERVAL_SECONDS);
         let (mut due, mut has_failed) = (Instant::now(), false);
         loop {
-            let (mut looked, now) = (self.note_events().await, Instant::now());
-            if looked.is_ok() && now >= due {
+            let (mut result, now) = (self.log_events().await, Instant::now());
+            if result.is_ok() && now >= due {
                 due = now + Duration::from_secs(every.into());
-                looked = self.note_conditions(now, unix_now()).await;
+                result = self.log_conditions(now, unix_now()).await;
             }
-            if let (Err(error), false) = (&looked, has_failed) {
+            if let (Err(error), false) = (&result, has_failed) {
                 tracing::warn!("audit events will be appended later: {error}");
             }
-            has_failed = looked.is_err();
-            tokio::time::sleep(LOOK).await;
+            has_failed = result.is_err();
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Logs job ends, study decisions and dataset withdrawals.
-    pub(super) async fn note_events(&self) -> Result<(), StoreError> {
-        let mut acts = Vec::new();
-        for JobStanding { id, state, reason, reason_code, .. } in self.store.unnoted_ends().await? {
+    pub(super) async fn log_events(&self) -> Result<(), StoreError> {
+        let mut events = Vec::new();
+        for JobStateRow { id, state, reason, reason_code, .. } in
+            self.store.unlogged_job_ends().await?
+        {
             let reason = reasons::record_text(reason, reason_code.as_deref());
-            acts.push(Act::JobEnded { job: id, complete: state == JobState::Done, reason });
+            events.push(AuditEvent::JobEnded {
+                job: id,
+                complete: state == JobState::Done,
+                reason,
+            });
         }
         for answer in [StudyAnswer::Approved.as_str(), StudyAnswer::Refused.as_str()] {
-            for said in self.store.unnoted_answers(answer).await? {
-                let study = hex::encode(said.study);
-                acts.push(Act::AccessDecided { study, agency: said.agency, answer });
+            for decision in self.store.unlogged_answers(answer).await? {
+                let study = hex::encode(decision.study);
+                events.push(AuditEvent::AccessDecided { study, agency: decision.agency, answer });
             }
         }
-        for (agency, dataset) in self.store.unnoted_withdrawals().await? {
-            acts.push(Act::DatasetWithdrawn { agency, dataset });
+        for (agency, dataset) in self.store.unlogged_withdrawals().await? {
+            events.push(AuditEvent::DatasetWithdrawn { agency, dataset });
         }
-        for act in acts {
-            self.service.note(&self.store, act).await?;
+        for event in events {
+            self.service.log_event(&self.store, event).await?;
         }
         Ok(())
     }
 
     /// Logs waiting jobs, disconnected or reconnected agencies, and expiring certificates. `unix` is `now` in Unix
     /// seconds.
-    pub(super) async fn note_conditions(
+    pub(super) async fn log_conditions(
         &mut self,
         now: Instant,
         unix: i64,
     ) -> Result<(), StoreError> {
         let connected = self.store.connected().await?.into_iter();
         let connected: BTreeSet<String> = connected.map(|session| session.agency).collect();
-        let mut holding = certificates::ending(&self.dir, &self.config, &self.store, unix).await?;
+        let mut current =
+            certificates::expiry_events(&self.dir, &self.config, &self.store, unix).await?;
         for agency in self.store.agencies().await? {
             if agency.revoked_at.is_none() && !connected.contains(&agency.name) {
-                holding.push(Act::AgencyAway { agency: agency.name, since: utc(unix) });
+                current
+                    .push(AuditEvent::AgencyAway { agency: agency.name, since: format_utc(unix) });
             }
         }
-        holding.extend(self.waiting_jobs().await?);
-        let mut over = self.store.noted_conditions().await?;
+        current.extend(self.waiting_jobs().await?);
+        let mut ended = self.store.active_conditions().await?;
         let (mut seen, mut due) = (BTreeMap::new(), Vec::new());
-        for act in holding {
-            let Some(Occasion::Begins(subject)) = act.occasion() else { continue };
-            if over.remove(&subject) {
+        for event in current {
+            let Some(PendingEvent::ConditionStart(subject)) = event.occasion() else { continue };
+            if ended.remove(&subject) {
                 continue;
             }
-            let (first, since) = self.seen.remove(&subject).unwrap_or_else(|| (act.clone(), now));
+            let (first, since) = self.seen.remove(&subject).unwrap_or_else(|| (event.clone(), now));
             // Log a job's current wait reason, but an agency's original disconnection time.
-            let (seconds, told) = match act {
-                Act::JobWaits { .. } => (self.config.notices.waits_seconds, act),
-                Act::AgencyAway { .. } => (self.config.notices.away_seconds, first.clone()),
-                _ => (0, act),
+            let (seconds, to_log) = match event {
+                AuditEvent::JobWaits { .. } => (self.config.notices.waits_seconds, event),
+                AuditEvent::AgencyAway { .. } => (self.config.notices.away_seconds, first.clone()),
+                _ => (0, event),
             };
             if now.saturating_duration_since(since).as_secs() >= u64::from(seconds) {
-                due.push(told);
+                due.push(to_log);
             }
             seen.insert(subject, (first, since));
         }
         self.seen = seen;
-        for subject in over {
-            match subject.strip_prefix(AWAY).filter(|agency| connected.contains(*agency)) {
-                Some(agency) => due.push(Act::AgencyBack { agency: agency.to_owned() }),
-                None => self.store.pass_over(&Occasion::Ends(subject.clone())).await?,
+        for subject in ended {
+            match subject.strip_prefix(AWAY_PREFIX).filter(|agency| connected.contains(*agency)) {
+                Some(agency) => due.push(AuditEvent::AgencyBack { agency: agency.to_owned() }),
+                None => self.store.skip_event(&PendingEvent::ConditionEnd(subject.clone())).await?,
             }
         }
-        for act in due {
-            self.service.note(&self.store, act).await?;
+        for event in due {
+            self.service.log_event(&self.store, event).await?;
         }
         Ok(())
     }
 
     /// Returns events for jobs that make no progress. A job that has certified a round since the last check does not
     /// count as waiting.
-    async fn waiting_jobs(&mut self) -> Result<Vec<Act>, StoreError> {
+    async fn waiting_jobs(&mut self) -> Result<Vec<AuditEvent>, StoreError> {
         let (jobs, stalled) = (self.store.unheld_jobs().await?, self.store.stalled_jobs().await?);
-        let (before, mut acts) = (std::mem::take(&mut self.rounds), Vec::new());
+        let (before, mut events) = (std::mem::take(&mut self.rounds), Vec::new());
         for job in jobs {
             let progress: Option<Progress> = serde_json::from_str(&job.progress).ok();
             let round = progress.as_ref().map_or(0, |progress| progress.round);
             self.rounds.insert(job.id.clone(), round);
             if before.get(&job.id).is_none_or(|before| *before == round) {
                 let cause = stalled.get(&job.id);
-                acts.extend(waiting(job, progress, cause));
+                events.extend(wait_event(job, progress, cause));
             }
         }
-        Ok(acts)
+        Ok(events)
     }
 }
 
 /// Returns the event for a job that is blocked now. `stalled` is the reason, if any, why it cannot store a round.
-fn waiting(job: JobStanding, progress: Option<Progress>, stalled: Option<&String>) -> Option<Act> {
+fn wait_event(
+    job: JobStateRow,
+    progress: Option<Progress>,
+    stalled: Option<&String>,
+) -> Option<AuditEvent> {
     if job.state == JobState::Waiting {
-        return Some(Act::JobWaits { job: job.id, stage: "queue", reason: job.reason });
+        return Some(AuditEvent::JobWaits { job: job.id, stage: "queue", reason: job.reason });
     }
     let progress = progress?;
     let stage = if progress.phase == JobPhase::Offering { "offer" } else { "rounds" };
-    let at_aggregator = |reason| Some(Act::JobWaits { job: job.id.clone(), stage, reason });
+    let at_aggregator = |reason| Some(AuditEvent::JobWaits { job: job.id.clone(), stage, reason });
     let why = match (&progress.pause, stalled) {
         (Some(PauseReason::Damaged | PauseReason::Halted), _)
         | (Some(PauseReason::StoreUnavailable), None) => return at_aggregator(progress.step),
-        (_, Some(cause)) => return at_aggregator(cannot_write(cause)),
+        (_, Some(cause)) => return at_aggregator(describe_write_failure(cause)),
         (Some(PauseReason::NotAccepted { .. }), _) => "agencies have yet to accept it",
         (Some(PauseReason::AgenciesBusy { .. }), _) => "agencies are busy with other jobs",
         (Some(PauseReason::TooFewAgencies { .. }), _) => "too few agencies take part",
@@ -175,5 +188,5 @@ fn waiting(job: JobStanding, progress: Option<Progress>, stalled: Option<&String
         reason.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
     }
     reason.extend(progress.sits_out.iter().map(|(agency, why)| format!("{agency}: {why}")));
-    Some(Act::JobWaits { job: job.id, stage, reason: reason.join("; ") })
+    Some(AuditEvent::JobWaits { job: job.id, stage, reason: reason.join("; ") })
 }

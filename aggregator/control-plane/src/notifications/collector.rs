@@ -8,7 +8,7 @@ use super::{has_access, recipient};
 use crate::config::Config;
 use crate::error::OperationError;
 use crate::jobs::status::JobStatus;
-use crate::studies::{self, Standing};
+use crate::studies::{self, ApprovalState};
 use crate::unix_now;
 use crate::view::View;
 
@@ -23,7 +23,7 @@ const DECISIONS: [StudyAnswer; 3] =
 pub(super) async fn collect(store: &Store, config: &Config) -> Result<(), StoreError> {
     for event in store.unnotified_events().await? {
         let (Event::JobEnded { submitter, .. } | Event::StudyAnswered { submitter, .. }) = &event;
-        let view = View::of_submitter(store, submitter);
+        let view = View::for_submitter(store, submitter);
         let found = match &event {
             _ if !has_access(store, config, submitter).await? => None,
             Event::JobEnded { job, .. } => about_job(&view, job).await?,
@@ -45,10 +45,10 @@ pub(super) async fn collect(store: &Store, config: &Config) -> Result<(), StoreE
 
 async fn about_job(view: &View, id: &str) -> Result<Option<Notification>, StoreError> {
     let Some(job) = view.job(id).await? else { return Ok(None) };
-    let (status, is_question) = (JobStatus::of(&job), job.is_known_question());
+    let (status, is_question) = (JobStatus::from_job(&job), job.is_known_query());
     let noun = if is_question { "question" } else { "job" };
     // A reason may name a job of another project.
-    let reason = view.job_walls().await?.told(&status.reason);
+    let reason = view.job_visibility().await?.redact(&status.reason);
     let (kind, outcome) = match status.state {
         JobState::Done => ("job-done", "is done".to_owned()),
         _ if status.is_cancelled() => ("job-cancelled", format!("was {reason}")),
@@ -84,11 +84,11 @@ async fn about_study(
         return Ok(None);
     };
     let kind = match own.standing {
-        Standing::Approved => "study-approved",
-        Standing::Refused | Standing::Terms => "study-refused",
+        ApprovalState::Approved => "study-approved",
+        ApprovalState::Refused | ApprovalState::Terms => "study-refused",
         _ => return Ok(None),
     };
-    let (short, title) = (status.short(), &status.study.title);
+    let (short, title) = (status.short_hash(), &status.study.title);
     Ok(Some(Notification {
         kind: kind.to_owned(),
         subject: hash.to_owned(),
@@ -97,8 +97,8 @@ async fn about_study(
         dataset: status.study.dataset.clone(),
         text: format!(
             "Your study {short} at {agency}: {}. The study: {title} ({})",
-            own.words(),
-            status.in_short()
+            own.describe(),
+            status.summary()
         ),
         mail_due: true,
         ..Notification::default()

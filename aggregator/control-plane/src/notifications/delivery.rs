@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use rand_core::RngCore;
-use tributary_daemon::follow::{MailError, Mailer, Paragraph};
+use tributary_daemon::notifications::{MailError, Mailer, Paragraph};
 use tributary_store::Store;
 use tributary_store::notifications::Notification;
-use tributary_value::calendar::{DAY, utc};
+use tributary_value::calendar::{SECONDS_PER_DAY, format_utc};
 
 use super::inbox::{CODE_SECONDS, code_hash, mail_status};
 use super::{has_access, visible};
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Seconds after which a notification that could not be mailed stays only in the list.
-const GIVE_UP_SECONDS: i64 = 3 * DAY;
+const GIVE_UP_SECONDS: i64 = 3 * SECONDS_PER_DAY;
 
 /// Random bytes of a confirmation code: too many to guess, so wrong codes need no counter.
 const CODE_BYTES: usize = 10;
@@ -66,7 +66,7 @@ impl<'a> Delivery<'a> {
         self.store.put_address_code(member, &address, Some(code_hash(&code))).await?;
         let paragraph = Paragraph {
             id: hex::encode(code_hash(&code)),
-            at: utc(unix_now()),
+            at: format_utc(unix_now()),
             kind: "confirm-address".to_owned(),
             text: format!("Confirm this address for the notifications of {member}"),
         };
@@ -93,8 +93,12 @@ impl<'a> Delivery<'a> {
         if let Some(address) = status.address.filter(|_| status.wants_mail && !mailed.is_empty())
             && has_access(self.store, self.config, member).await?
         {
-            let paragraph =
-                |Notification { id, at, kind, text, .. }| Paragraph { id, at: utc(at), kind, text };
+            let paragraph = |Notification { id, at, kind, text, .. }| Paragraph {
+                id,
+                at: format_utc(at),
+                kind,
+                text,
+            };
             let paragraphs = mailed.into_iter().rev().map(paragraph).collect();
             let sent = self.send(member, &address, paragraphs, self.footer()).await?;
             if matches!(sent, Err(MailError::Temporary(_))) {

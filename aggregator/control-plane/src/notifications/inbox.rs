@@ -1,20 +1,20 @@
 //! A person's list of notifications and their mail settings, for the command and the portal.
 
 use serde::{Deserialize, Serialize};
-use tributary_daemon::follow::is_mail_address;
+use tributary_daemon::notifications::is_mail_address;
 use tributary_render::Section;
 use tributary_store::notifications::Notification;
 use tributary_store::{Store, StoreError};
-use tributary_value::calendar::{DAY, utc};
+use tributary_value::calendar::{SECONDS_PER_DAY, format_utc};
 use tributary_wire::control::MailChange;
 
 use super::{recipient, visible};
 use crate::error::OperationError;
-use crate::text::clean;
+use crate::text::sanitize_json;
 use crate::unix_now;
 
 /// Seconds for which a confirmation code is valid.
-pub(super) const CODE_SECONDS: i64 = DAY;
+pub(super) const CODE_SECONDS: i64 = SECONDS_PER_DAY;
 
 /// Addresses that one person may give in a day, so that the aggregator cannot be used to flood a mailbox.
 const MAX_ADDRESSES_PER_DAY: u32 = 5;
@@ -67,7 +67,7 @@ pub async fn inbox(store: &Store, has_mailer: bool, member: &str) -> Result<Inbo
         // Only studies are decided by one agency.
         let (job, study) =
             if agency.is_empty() { (Some(subject), None) } else { (None, Some(subject)) };
-        Item { at: utc(at), kind, job, study, text }
+        Item { at: format_utc(at), kind, job, study, text }
     };
     let notifications = visible(store, recipient(member)).await?.into_iter().map(item).collect();
     Ok(Inbox { mail: mail_status(store, has_mailer, recipient(member)).await?, notifications })
@@ -103,7 +103,10 @@ pub async fn change(
         if !is_mail_address(address) {
             return wrong("address", "enter one plain address, such as ada@example.gov");
         }
-        if !store.request_address(member, address, now, (now - DAY, MAX_ADDRESSES_PER_DAY)).await? {
+        if !store
+            .request_address(member, address, now, (now - SECONDS_PER_DAY, MAX_ADDRESSES_PER_DAY))
+            .await?
+        {
             let problem = format!(
                 "you have given {MAX_ADDRESSES_PER_DAY} addresses within a day: try again tomorrow"
             );
@@ -180,7 +183,10 @@ impl Inbox {
     pub fn section(&self) -> Section {
         let lines = self.notifications.iter().map(|item| (item.at.clone(), item.text.clone()));
         let none = self.notifications.is_empty().then_some("You have no notifications yet.");
-        Section::new("Notifications").facts(lines).say_all(none).say(self.mail.with_next_step())
+        Section::new("Notifications")
+            .facts(lines)
+            .paragraphs(none)
+            .paragraph(self.mail.with_next_step())
     }
 
     /// From an aggregator elsewhere, with control characters replaced by blanks.
@@ -189,7 +195,7 @@ impl Inbox {
     /// If this is not an inbox.
     pub fn from_afar(json: &str) -> Result<Self, serde_json::Error> {
         let mut inbox = serde_json::from_str(json)?;
-        clean(&mut inbox);
+        sanitize_json(&mut inbox);
         serde_json::from_value(inbox)
     }
 }

@@ -12,7 +12,7 @@ mod tests;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tributary_daemon::follow::Mailer;
+use tributary_daemon::notifications::Mailer;
 use tributary_store::notifications::Notification;
 use tributary_store::{Store, StoreError};
 use tributary_transport::Member;
@@ -72,11 +72,11 @@ async fn has_access(store: &Store, config: &Config, submitter: &str) -> Result<b
 
 /// Returns the user's notifications that project isolation currently allows, newest first.
 async fn visible(store: &Store, member: &str) -> Result<Vec<Notification>, StoreError> {
-    let (mut all, view) = (store.notifications(member).await?, View::of_submitter(store, member));
+    let (mut all, view) = (store.notifications(member).await?, View::for_submitter(store, member));
     let (unseen, hidden) = (view.unseen_projects().await?, view.hidden_datasets().await?);
     all.retain(|one| {
         unseen.iter().all(|project| project.name != one.project)
-            && (one.agency.is_empty() || !hidden.has(&one.agency, &one.dataset))
+            && (one.agency.is_empty() || !hidden.contains(&one.agency, &one.dataset))
     });
     Ok(all)
 }

@@ -4,14 +4,14 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
-use tributary_daemon::follow::Sender;
+use tributary_daemon::notifications::Sender;
 use tributary_secagg::Identity;
 use tributary_store::{Commit, JobState, Offer, StoredAnswer};
 use tributary_wire::Text;
 use tributary_wire::control::{MailChange, ProjectChange};
 
 use super::*;
-use crate::fixtures::catalogue::enrolled;
+use crate::fixtures::catalogue::store_with_agency;
 use crate::fixtures::projects::{ADA, EVE, actor, changed, create};
 use crate::fixtures::studies::FILE;
 
@@ -53,7 +53,7 @@ fn serve(listener: &TcpListener, mailbox: &Mutex<Mailbox>) {
 
 impl Scene {
     async fn new() -> Self {
-        let (dir, store) = enrolled(&Identity::generate().unwrap()).await;
+        let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
         let offer = |dataset: &str| Offer { dataset: dataset.into(), records: 300, card: None };
         store.put_offers("nih", &["flights", "toy"].map(offer)).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -2,17 +2,17 @@
 //!
 //! Each operation takes several writes, and can be repeated after an interruption.
 
-use tributary_job::catalogue::{Asked, study_digest};
+use tributary_job::catalogue::{StudyRequester, study_digest};
 use tributary_store::{Store, StoreError, StoredProject, StoredStudy};
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
 
-use super::ending::{Leaving, end_work};
+use super::ending::{MembershipChange, end_work};
 use super::{status, submitter};
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
-use crate::project_file::{GROUP, Kept, Project, check_members};
+use crate::project_file::{GROUP_PREFIX, Project, ProjectDefinition, check_members};
 use crate::unix_now;
 use crate::view::View;
 
@@ -31,7 +31,7 @@ pub async fn change(
     match change {
         ProjectChange::Create(file) => create(store, &file, who, actor).await,
         ProjectChange::Members { project, add, remove } => {
-            members(store, project.as_str(), (texts(add), texts(remove)), actor).await
+            change_members(store, project.as_str(), (texts(add), texts(remove)), actor).await
         }
         ProjectChange::Close(project) => close(store, project.as_str(), actor).await,
     }
@@ -44,21 +44,25 @@ async fn create(
     actor: &Actor,
 ) -> Result<Vec<String>, OperationError> {
     let at = unix_now();
-    let asked = Asked { by: who.to_owned(), on: utc_day(at) };
+    let asked = StudyRequester { by: who.to_owned(), on: format_utc_date(at) };
     let mut project = Project::from_toml(file, &asked).map_err(OperationError::Invalid)?;
     let (name, members) = (project.name.clone(), std::mem::take(&mut project.members));
-    let mut kept = Kept { project, asked };
-    let text = serde_json::to_string(&kept).map_err(|_| StoreError::Corrupt("project.text"))?;
+    let mut definition = ProjectDefinition { project, asked };
+    let text =
+        serde_json::to_string(&definition).map_err(|_| StoreError::Corrupt("project.text"))?;
     let mut notes = Vec::new();
     if store.put_project(&name, &text, &members).await? {
-        notes.extend(strangers(store, &members).await?);
+        notes.extend(unknown_members_note(store, &members).await?);
         tracing::info!(project = %name, %who, "project created");
-        actor.note(store, Act::ProjectCreated { project: name.clone(), members }).await?;
+        actor
+            .log_event(store, AuditEvent::ProjectCreated { project: name.clone(), members })
+            .await?;
     } else {
-        let is_it = |stored: &StoredProject| stored.name == name && stored.closed_at.is_none();
-        let earlier = store.projects().await?.into_iter().find(is_it);
-        let earlier = earlier.as_ref().map(Kept::of).transpose()?;
-        kept = earlier.filter(|earlier| earlier.project == kept.project).ok_or_else(|| {
+        let is_open_namesake =
+            |stored: &StoredProject| stored.name == name && stored.closed_at.is_none();
+        let earlier = store.projects().await?.into_iter().find(is_open_namesake);
+        let earlier = earlier.as_ref().map(ProjectDefinition::from_stored).transpose()?;
+        definition = earlier.filter(|earlier| earlier.project == definition.project).ok_or_else(|| {
             OperationError::Refused(format!(
                 "name: there is or was another project {name}, and agencies track spending by project name: choose another one"
             ))
@@ -67,13 +71,15 @@ async fn create(
             "note: the project already exists; `aggregator project add` changes members".to_owned(),
         );
     }
-    for text in kept.project.charters(&kept.asked).map_err(OperationError::Invalid)? {
+    for text in definition.project.charters(&definition.asked).map_err(OperationError::Invalid)? {
         let (hash, submitter) = (study_digest(text.as_bytes()).0, submitter(&name));
         store.put_study(&StoredStudy { hash, text, submitter, at, ended_at: None }).await?;
     }
-    let (offered, project) = (store.offered().await?, &kept.project);
+    let (offered, project) = (store.offered_datasets().await?, &definition.project);
     let is_offered = |dataset: &String| {
-        offered.iter().any(|offer| offer.dataset == *dataset && project.has(&offer.agency, dataset))
+        offered
+            .iter()
+            .any(|offer| offer.dataset == *dataset && project.covers(&offer.agency, dataset))
     };
     let missing = project.datasets.iter().filter(|dataset| !is_offered(dataset));
     let missing: Vec<&str> = missing.map(String::as_str).collect();
@@ -83,7 +89,7 @@ async fn create(
     Ok(notes)
 }
 
-async fn members(
+async fn change_members(
     store: &Store,
     name: &str,
     (added, removed): (Vec<String>, Vec<String>),
@@ -94,7 +100,7 @@ async fn members(
     // A mistyped name must not look like a successful removal.
     if let Some(other) = removed.iter().find(|member| !all.contains(member)) {
         let groups =
-            store.groups_of(other).await?.into_iter().map(|group| format!("{GROUP}{group}"));
+            store.groups_of(other).await?.into_iter().map(|group| format!("{GROUP_PREFIX}{group}"));
         let groups: Vec<String> = groups.filter(|group| all.contains(group)).collect();
         if !groups.is_empty() {
             return Err(OperationError::Refused(format!(
@@ -110,7 +116,7 @@ async fn members(
     all.extend(added.iter().cloned());
     all.retain(|member| !removed.contains(member));
     check_members(&all).map_err(OperationError::Invalid)?;
-    let leaving = Leaving { before: &before, after: &all };
+    let leaving = MembershipChange { before: &before, after: &all };
     let who = format!("its submitter's leaving project {name}");
     // End the work before the change, because a removal cannot be repeated after an interruption, and again afterwards
     // for work submitted in between.
@@ -119,7 +125,7 @@ async fn members(
     let late = end_work(store, name, Some(&leaving), &who, actor).await?;
     ended.jobs.extend(late.jobs);
     ended.studies.extend(late.studies);
-    let mut notes: Vec<String> = strangers(store, &added).await?.into_iter().collect();
+    let mut notes: Vec<String> = unknown_members_note(store, &added).await?.into_iter().collect();
     for (what, all) in [("jobs", ended.jobs), ("studies", ended.studies)] {
         if !all.is_empty() {
             let all = all.join(", ");
@@ -127,7 +133,9 @@ async fn members(
         }
     }
     tracing::info!(project = %name, "project members changed");
-    actor.note(store, Act::ProjectChanged { project: name.to_owned(), added, removed }).await?;
+    actor
+        .log_event(store, AuditEvent::ProjectChanged { project: name.to_owned(), added, removed })
+        .await?;
     Ok(notes)
 }
 
@@ -136,7 +144,7 @@ async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, 
     let (project, at) = (status(&View::whole(store), name).await?.project, unix_now());
     if store.close_project(name, at).await? {
         tracing::info!(project = %name, "a project is closed");
-        actor.note(store, Act::ProjectClosed { project: name.to_owned() }).await?;
+        actor.log_event(store, AuditEvent::ProjectClosed { project: name.to_owned() }).await?;
     }
     let who = format!("the end of project {name}");
     let ended = end_work(store, name, None, &who, actor).await?.jobs;
@@ -151,14 +159,20 @@ async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, 
 }
 
 /// Returns a note on those members who are not enrolled users.
-async fn strangers(store: &Store, members: &[String]) -> Result<Option<String>, StoreError> {
+async fn unknown_members_note(
+    store: &Store,
+    members: &[String],
+) -> Result<Option<String>, StoreError> {
     let known = store.persons().await?;
     let is_known = |member: &String| {
-        member.starts_with(GROUP)
+        member.starts_with(GROUP_PREFIX)
             || known.iter().any(|person| person.member == *member && person.revoked_at.is_none())
     };
     let others: Vec<&str> = members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
     Ok((!others.is_empty()).then(|| {
-        format!("note: no user has access yet as {}; membership starts when access is granted", others.join(", "))
+        format!(
+            "note: no user has access yet as {}; membership starts when access is granted",
+            others.join(", ")
+        )
     }))
 }

@@ -18,16 +18,17 @@ use crate::view::{HiddenDatasets, View};
 /// for a project that is over, [`OperationError::Invalid`] for one that does not cover the job.
 pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, OperationError> {
     let Some(name) = &spec.project else {
-        return seen_holders(view, &spec.dataset, &spec.agencies).await.map(|_| Vec::new());
+        return visible_holders(view, &spec.dataset, &spec.agencies).await.map(|_| Vec::new());
     };
-    let project = covering(view, name, &spec.dataset, &spec.agencies).await?;
+    let project = covering_project(view, name, &spec.dataset, &spec.agencies).await?;
     if !spec.privacy.mode.is_private() {
         return Err(OperationError::Invalid(format!(
             "project {name} allows epsilon {} at most, and a job of mode \"none\" has no finite epsilon",
             project.project.epsilon
         )));
     }
-    let missing = spec.agencies.iter().filter(|a| project.lacks(a, &spec.dataset).is_some());
+    let missing =
+        spec.agencies.iter().filter(|a| project.exclusion_reason(a, &spec.dataset).is_some());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     let note = format!(
         "note: project {name} is not joined by {}, and the job waits for that; `aggregator project show {name}` says why",
@@ -44,16 +45,16 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
 /// As [`check_job`].
 pub async fn check_study(view: &View, mut study: Study) -> Result<Study, OperationError> {
     if let Some(name) = &study.project {
-        let project = covering(view, name, &study.dataset, &study.agencies).await?;
+        let project = covering_project(view, name, &study.dataset, &study.agencies).await?;
         if study.agencies.is_empty() {
             study.agencies = project.project.agencies;
         }
         // ISO dates sort correctly as strings.
         study.until = study.until.min(project.project.until);
-    } else if let Some(seen) = seen_holders(view, &study.dataset, &study.agencies).await?
+    } else if let Some(visible) = visible_holders(view, &study.dataset, &study.agencies).await?
         && study.agencies.is_empty()
     {
-        study.agencies = seen;
+        study.agencies = visible;
     }
     Ok(study)
 }
@@ -67,11 +68,11 @@ pub async fn hidden_from(
     submitters: BTreeSet<String>,
 ) -> Result<BTreeMap<String, HiddenDatasets>, StoreError> {
     let mut all = BTreeMap::new();
-    if submitters.is_empty() || View::of(store, None).hidden_datasets().await?.is_empty() {
+    if submitters.is_empty() || View::for_member(store, None).hidden_datasets().await?.is_empty() {
         return Ok(all);
     }
     for submitter in submitters {
-        let hidden = View::of_submitter(store, &submitter).hidden_datasets().await?;
+        let hidden = View::for_submitter(store, &submitter).hidden_datasets().await?;
         if !hidden.is_empty() {
             all.insert(submitter, hidden);
         }
@@ -80,7 +81,7 @@ pub async fn hidden_from(
 }
 
 /// The project, if it is open and has this dataset and these agencies.
-async fn covering(
+async fn covering_project(
     view: &View,
     name: &str,
     dataset: &str,
@@ -89,7 +90,7 @@ async fn covering(
     let status = status(view, name).await?;
     let project = &status.project;
     if status.is_over {
-        let problem = format!("project {name} has ended ({}): ask an operator", status.in_short());
+        let problem = format!("project {name} has ended ({}): ask an operator", status.summary());
         return Err(OperationError::Refused(problem));
     }
     if !project.datasets.iter().any(|own| own == dataset) {
@@ -97,7 +98,7 @@ async fn covering(
         let problem = format!("project {name} covers only {own}");
         return Err(OperationError::InvalidField { field: "dataset", problem, option: None });
     }
-    if let Some(other) = agencies.iter().find(|agency| !project.has(agency, dataset)) {
+    if let Some(other) = agencies.iter().find(|agency| !project.covers(agency, dataset)) {
         let problem = format!(
             "{other} is not in project {name}; `aggregator project show {name}` names those that are"
         );
@@ -108,7 +109,7 @@ async fn covering(
 
 /// Returns the agencies with a visible copy of the dataset, or `None` if nothing is hidden from the viewer. Naming a
 /// hidden dataset gives the same error as naming a nonexistent one.
-async fn seen_holders(
+async fn visible_holders(
     view: &View,
     dataset: &str,
     named: &[String],
@@ -117,12 +118,12 @@ async fn seen_holders(
         return Ok(None);
     }
     let offered = view.offered().await?.into_iter().filter(|offer| offer.dataset == dataset);
-    let mut seen: Vec<String> = offered.map(|offer| offer.agency).collect();
-    seen.sort();
-    match named.iter().find(|agency| !seen.contains(agency)) {
+    let mut visible: Vec<String> = offered.map(|offer| offer.agency).collect();
+    visible.sort();
+    match named.iter().find(|agency| !visible.contains(agency)) {
         Some(agency) => Err(OperationError::Unknown(format!(
             "{agency} does not offer a dataset {dataset}; `aggregator catalogue search` lists the available datasets"
         ))),
-        None => Ok(Some(seen)),
+        None => Ok(Some(visible)),
     }
 }

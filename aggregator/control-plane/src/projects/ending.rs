@@ -5,33 +5,33 @@ use tributary_job::catalogue::Study;
 use tributary_store::{JobState, Store, StoreError};
 use tributary_transport::{Member, Role};
 
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::jobs::cancellation;
-use crate::project_file::GROUP;
+use crate::project_file::GROUP_PREFIX;
 use crate::{studies, unix_now};
 
 /// A change of a project's members.
-pub(super) struct Leaving<'a> {
+pub(super) struct MembershipChange<'a> {
     pub(super) before: &'a [String],
     pub(super) after: &'a [String],
 }
 
 /// The identifiers of the jobs and studies that were ended.
 #[derive(Default)]
-pub(super) struct Ended {
+pub(super) struct EndedWork {
     pub(super) jobs: Vec<String>,
     pub(super) studies: Vec<String>,
 }
 
-impl Leaving<'_> {
+impl MembershipChange<'_> {
     /// Whether the change removes a submitter's access. Operators have access to every project.
-    async fn takes(&self, store: &Store, submitter: &str) -> Result<bool, StoreError> {
+    async fn removes(&self, store: &Store, submitter: &str) -> Result<bool, StoreError> {
         if matches!(submitter.parse::<Member>(), Ok(Member::Person(Role::Operator, _))) {
             return Ok(false);
         }
         let groups = store.groups_of(submitter).await?.into_iter();
-        let mut names: Vec<String> = groups.map(|group| format!("{GROUP}{group}")).collect();
+        let mut names: Vec<String> = groups.map(|group| format!("{GROUP_PREFIX}{group}")).collect();
         names.push(submitter.to_owned());
         let is_in = |members: &[String]| names.iter().any(|name| members.contains(name));
         Ok(is_in(self.before) && !is_in(self.after))
@@ -43,16 +43,16 @@ impl Leaving<'_> {
 pub(super) async fn end_work(
     store: &Store,
     name: &str,
-    leaving: Option<&Leaving<'_>>,
+    leaving: Option<&MembershipChange<'_>>,
     who: &str,
     actor: &Actor,
-) -> Result<Ended, OperationError> {
+) -> Result<EndedWork, OperationError> {
     let (queue, projects) = (store.queue().await?, store.project_jobs().await?);
-    let (at, mut ended) = (unix_now(), Ended::default());
+    let (at, mut ended) = (unix_now(), EndedWork::default());
     for job in queue {
         let is_open = matches!(job.state, JobState::Waiting | JobState::Training);
         let is_own = projects.get(&job.id).is_some_and(|project| project == name);
-        if is_open && is_own && is_meant(store, leaving, &job.submitter).await? {
+        if is_open && is_own && is_affected(store, leaving, &job.submitter).await? {
             match cancellation::cancel(store, &job.id, who, None, actor).await {
                 Ok(()) => ended.jobs.push(job.id),
                 // It has ended by itself meanwhile.
@@ -65,27 +65,27 @@ pub(super) async fn end_work(
         let Ok(study) = Study::from_canonical(&stored.text) else { continue };
         if study.project.as_deref() != Some(name)
             || (leaving.is_some() && studies::is_over(&study, at))
-            || !is_meant(store, leaving, &stored.submitter).await?
+            || !is_affected(store, leaving, &stored.submitter).await?
         {
             continue;
         }
         // Closing a project is one audit event that covers all its studies.
         if store.close_study(&stored.hash, at).await? && leaving.is_some() {
             let study = hex::encode(stored.hash);
-            ended.studies.push(study.chars().take(studies::SHORT).collect());
-            actor.note(store, Act::AccessClosed { study }).await?;
+            ended.studies.push(study.chars().take(studies::SHORT_HASH_DIGITS).collect());
+            actor.log_event(store, AuditEvent::AccessClosed { study }).await?;
         }
     }
     Ok(ended)
 }
 
-async fn is_meant(
+async fn is_affected(
     store: &Store,
-    leaving: Option<&Leaving<'_>>,
+    leaving: Option<&MembershipChange<'_>>,
     submitter: &str,
 ) -> Result<bool, StoreError> {
     match leaving {
-        Some(leaving) => leaving.takes(store, submitter).await,
+        Some(leaving) => leaving.removes(store, submitter).await,
         None => Ok(true),
     }
 }

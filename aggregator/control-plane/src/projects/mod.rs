@@ -10,7 +10,7 @@ mod status;
 
 use tributary_job::catalogue::Study;
 use tributary_store::StoredStudy;
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 
 use crate::error::OperationError;
 use crate::project_file::Project;
@@ -19,7 +19,7 @@ use crate::{studies, unix_now};
 
 pub use change::change;
 pub use check::{check_job, check_study, hidden_from};
-pub use status::{ProjectStatus, choose, named};
+pub use status::{ProjectStatus, choose, find_by_name};
 
 /// Returns all visible projects by name, with the agencies' decisions.
 ///
@@ -37,14 +37,14 @@ pub async fn all(view: &View) -> Result<Vec<ProjectStatus>, OperationError> {
     charters.retain(is_seen);
     let mut charters = studies::statuses(view, charters).await?;
     charters.sort_by(|a, b| a.study.dataset.cmp(&b.study.dataset));
-    let (today, mut all) = (utc_day(unix_now()), Vec::new());
+    let (today, mut all) = (format_utc_date(unix_now()), Vec::new());
     for (stored, is_member) in projects {
-        let project = Project::of(&stored)?;
-        let is_own = |study: &Study| study.charter_of() == Some(stored.name.as_str());
+        let project = Project::from_stored(&stored)?;
+        let is_own = |study: &Study| study.charter_project() == Some(stored.name.as_str());
         all.push(ProjectStatus {
             is_member,
             is_over: stored.closed_at.is_some() || project.until < today,
-            closed_on: stored.closed_at.map(utc_day),
+            closed_on: stored.closed_at.map(format_utc_date),
             charters: charters.iter().filter(|status| is_own(&status.study)).cloned().collect(),
             project,
         });
@@ -55,9 +55,9 @@ pub async fn all(view: &View) -> Result<Vec<ProjectStatus>, OperationError> {
 /// One project.
 ///
 /// # Errors
-/// As [`named`].
+/// As [`find_by_name`].
 pub async fn status(view: &View, name: &str) -> Result<ProjectStatus, OperationError> {
-    named(&all(view).await?, name).cloned()
+    find_by_name(&all(view).await?, name).cloned()
 }
 
 /// Returns the submitter name of a project's charters. It is not the creator's, so that they survive that operator's

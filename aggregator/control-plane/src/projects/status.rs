@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tributary_render::{Section, Table};
 use tributary_settings::nearest::nearest;
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 
 use crate::error::OperationError;
-use crate::project_file::{NONE, Project};
-use crate::studies::{AgencyStanding, Standing, StudyStatus};
-use crate::text::clean;
+use crate::project_file::{NO_PROJECT, Project};
+use crate::studies::{AgencyDecision, ApprovalState, StudyStatus};
+use crate::text::sanitize_json;
 
 /// A project, as `project show --json` prints it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,18 +36,20 @@ impl ProjectStatus {
     }
 
     /// Why an agency takes no part in it with a dataset; `None` if it has joined.
-    pub fn lacks(&self, agency: &str, dataset: &str) -> Option<String> {
+    pub fn exclusion_reason(&self, agency: &str, dataset: &str) -> Option<String> {
         let charters = self.charters.iter().filter(|charter| charter.study.dataset == dataset);
         let name = self.name();
         match charters.flat_map(|charter| &charter.agencies).find(|one| one.agency == agency) {
-            Some(one) if one.standing == Standing::Approved => None,
-            Some(one) => Some(format!("it has not joined project {name} ({})", words(one))),
+            Some(one) if one.standing == ApprovalState::Approved => None,
+            Some(one) => {
+                Some(format!("it has not joined project {name} ({})", describe_decision(one)))
+            }
             None => Some(format!("it is not in project {name}")),
         }
     }
 
     /// How many agencies have joined with each dataset, and its last day.
-    pub fn in_short(&self) -> String {
+    pub fn summary(&self) -> String {
         if let Some(day) = &self.closed_on {
             return format!("closed on {day}");
         }
@@ -61,7 +63,7 @@ impl ProjectStatus {
 
     /// Formats the project's line in lists.
     pub fn to_line(&self) -> String {
-        format!("{}  {}  {}", self.name(), self.in_short(), self.project.title)
+        format!("{}  {}  {}", self.name(), self.summary(), self.project.title)
     }
 
     /// Builds the sections on the project and on the agencies' decisions.
@@ -75,22 +77,22 @@ impl ProjectStatus {
             ("members", members.unwrap_or_else(|| "nobody".to_owned())),
             ("datasets", format!("{}{hidden}", project.datasets.join(", "))),
             ("may spend", format!("epsilon {} of each budget", project.epsilon)),
-            ("stands", self.in_short()),
+            ("stands", self.summary()),
         ];
         let rows = self.charters.iter().flat_map(|charter| {
             charter.agencies.iter().map(move |one| {
                 let (dataset, request) =
-                    (charter.study.dataset.clone(), charter.short().to_owned());
-                let since = one.since.map(utc_day).unwrap_or_default();
-                [one.agency.clone(), dataset, request, words(one), since]
+                    (charter.study.dataset.clone(), charter.short_hash().to_owned());
+                let since = one.since.map(format_utc_date).unwrap_or_default();
+                [one.agency.clone(), dataset, request, describe_decision(one), since]
             })
         });
         let headings = ["agency", "dataset", "request", "says", "since"];
         let subject = format!("{}: {}", project.name, project.title);
         [
-            Section::new("The project").about(&subject).facts(facts),
+            Section::new("The project").with_subject(&subject).facts(facts),
             Section::new("Agency decisions")
-                .table(Table::of_words("Each agency's decision", headings).rows(rows)),
+                .table(Table::new_text("Each agency's decision", headings).rows(rows)),
         ]
     }
 
@@ -98,9 +100,9 @@ impl ProjectStatus {
     ///
     /// # Errors
     /// If this is not a status.
-    pub fn from_afar(json: &str) -> anyhow::Result<Self> {
+    pub fn from_remote_json(json: &str) -> anyhow::Result<Self> {
         let mut status: Value = serde_json::from_str(json)?;
-        clean(&mut status);
+        sanitize_json(&mut status);
         serde_json::from_value(status)
             .context("this software cannot read the project: is the aggregator's version newer?")
     }
@@ -110,7 +112,7 @@ impl ProjectStatus {
 ///
 /// # Errors
 /// [`OperationError::Unknown`].
-pub fn named<'a>(
+pub fn find_by_name<'a>(
     all: &'a [ProjectStatus],
     name: &str,
 ) -> Result<&'a ProjectStatus, OperationError> {
@@ -127,7 +129,8 @@ pub fn named<'a>(
 /// matching open project.
 ///
 /// # Errors
-/// As [`named`], and [`OperationError::Invalid`] if several fit, or if those with the dataset lack one of the agencies.
+/// As [`find_by_name`], and [`OperationError::Invalid`] if several fit, or if those with the dataset lack one of the
+/// agencies.
 pub fn choose<'a>(
     all: &'a [ProjectStatus],
     wanted: Option<&str>,
@@ -135,8 +138,8 @@ pub fn choose<'a>(
     agencies: &[String],
 ) -> Result<Option<&'a ProjectStatus>, OperationError> {
     match wanted {
-        Some(NONE) => return Ok(None),
-        Some(name) => return named(all, name).map(Some),
+        Some(NO_PROJECT) => return Ok(None),
+        Some(name) => return find_by_name(all, name).map(Some),
         None => {}
     }
     let is_own = |status: &&ProjectStatus| {
@@ -157,26 +160,29 @@ pub fn choose<'a>(
         // Do not fall back to no project, which would expose a member's work to all users by mistake.
         ([], Some((name, other))) => {
             format!(
-                "{other} is not in your project {name}: leave it out, or name the project {NONE}"
+                "{other} is not in your project {name}: leave it out, or name the project {NO_PROJECT}"
             )
         }
         (several, _) => {
             let names: Vec<&str> = several.iter().map(|one| one.name()).collect();
-            format!("several of your projects have {dataset}: name one of {}, or {NONE}", names.join(", "))
+            format!(
+                "several of your projects have {dataset}: name one of {}, or {NO_PROJECT}",
+                names.join(", ")
+            )
         }
     };
     Err(OperationError::InvalidField { field: "project", problem, option: Some("--project") })
 }
 
 /// Describes an agency's decision, without its name.
-fn words(one: &AgencyStanding) -> String {
+fn describe_decision(one: &AgencyDecision) -> String {
     match one.standing {
-        Standing::Approved => format!("joined until {}", one.until_text()),
-        Standing::Refused if one.message.is_none() => {
+        ApprovalState::Approved => format!("joined until {}", one.until_text()),
+        ApprovalState::Refused if one.message.is_none() => {
             "refused or left by a data steward there".to_owned()
         }
-        Standing::Unanswered => "no answer yet".to_owned(),
-        Standing::Outdated => "not asked: its software does not support projects".to_owned(),
-        _ => one.words(),
+        ApprovalState::Unanswered => "no answer yet".to_owned(),
+        ApprovalState::Outdated => "not asked: its software does not support projects".to_owned(),
+        _ => one.describe(),
     }
 }

@@ -2,13 +2,13 @@
 
 use tributary_job::JobSpec;
 use tributary_secagg::Identity;
-use tributary_store::access::accounts::Vouched;
+use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, Offer, Store};
 use tributary_wire::Text;
-use tributary_wire::control::{ProjectChange, Wanted};
+use tributary_wire::control::{CatalogueSearch, ProjectChange};
 
 use super::*;
-use crate::fixtures::catalogue::enrolled;
+use crate::fixtures::catalogue::store_with_agency;
 use crate::fixtures::projects::*;
 use crate::jobs::job_names;
 use crate::submission;
@@ -24,7 +24,7 @@ pub(super) async fn members(
 }
 
 pub(super) async fn scene() -> (tempfile::TempDir, Store) {
-    let (dir, store) = enrolled(&Identity::generate().unwrap()).await;
+    let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
     let offer = Offer { dataset: "flights".into(), records: 300, card: None };
     store.put_offers("nih", &[offer]).await.unwrap();
     (dir, store)
@@ -36,7 +36,7 @@ pub(super) async fn submit(store: &Store, spec: &JobSpec, who: &str) -> Result<S
 }
 
 async fn names(store: &Store, who: &str) -> Vec<String> {
-    let all = all(&View::of_submitter(store, who)).await.unwrap();
+    let all = all(&View::for_submitter(store, who)).await.unwrap();
     all.into_iter().map(|status| status.project.name).collect()
 }
 
@@ -68,10 +68,13 @@ async fn a_project_is_made_once_and_a_mistake_is_named() {
     }
     join(&store, "cardio", &["nih"]).await;
     let status = status(&View::whole(&store), "cardio").await.unwrap();
-    assert_eq!(status.lacks("nih", "flights"), None);
-    assert_eq!(status.lacks("va", "flights").unwrap(), "it is not in project cardio");
-    assert!(status.in_short().starts_with("flights joined by 1 of 1"), "{status:?}");
-    assert_eq!(ProjectStatus::from_afar(&serde_json::to_string(&status).unwrap()).unwrap(), status);
+    assert_eq!(status.exclusion_reason("nih", "flights"), None);
+    assert_eq!(status.exclusion_reason("va", "flights").unwrap(), "it is not in project cardio");
+    assert!(status.summary().starts_with("flights joined by 1 of 1"), "{status:?}");
+    assert_eq!(
+        ProjectStatus::from_remote_json(&serde_json::to_string(&status).unwrap()).unwrap(),
+        status
+    );
 }
 
 #[tokio::test]
@@ -86,13 +89,14 @@ async fn members_come_and_go_and_nobody_inherits_a_place() {
     assert!(members(&store, &[], &[EVE]).await.unwrap_err().contains("not a member of cardio"));
     assert!(members(&store, &["nih"], &[]).await.unwrap_err().contains("neither"));
     members(&store, &[EVE], &[ADA]).await.unwrap();
-    let sees = async |who| job_names::job(&View::of_submitter(&store, who), &id).await.is_ok();
+    let sees =
+        async |who| job_names::find_by_id(&View::for_submitter(&store, who), &id).await.is_ok();
     assert_eq!((sees(ADA).await, sees(EVE).await), (false, true), "not even her own job");
-    store.let_in(EVE, 1).await.unwrap();
+    store.admit_person(EVE, 1).await.unwrap();
     store.revoke(EVE, None, 2).await.unwrap();
-    store.let_in(EVE, 3).await.unwrap();
+    store.admit_person(EVE, 3).await.unwrap();
     assert!(!sees(EVE).await, "somebody else has the name now");
-    let record = store.own_record().await.unwrap().join("\n");
+    let record = store.audit_log().await.unwrap().join("\n");
     assert!(record.contains("project-created") && record.contains("project-changed"), "{record}");
 }
 
@@ -102,10 +106,10 @@ async fn a_group_makes_members_of_those_who_were_in_it_at_their_last_sign_in() {
     create(&store, "cardio", "").await.unwrap();
     members(&store, &["group:hearts"], &[]).await.unwrap();
     for (group, sees) in [("hearts", 1), ("lungs", 0), (ADA, 0)] {
-        let said = Vouched {
+        let said = ProviderClaims {
             issuer: "https://login.example.gov",
             subject: "1",
-            shown: "Eve",
+            display_name: "Eve",
             groups: &[group.to_owned()],
             email: "",
             group_roles: Some(&["researcher"]),
@@ -113,7 +117,7 @@ async fn a_group_makes_members_of_those_who_were_in_it_at_their_last_sign_in() {
             enters_as: Some("researcher"),
             names: &["eve".to_owned()],
         };
-        store.vouch(&said, 1).await.unwrap().unwrap();
+        store.record_sign_in(&said, 1).await.unwrap().unwrap();
         assert_eq!(names(&store, EVE).await.len(), sees, "{group}");
     }
 }
@@ -147,7 +151,7 @@ async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it(
     for name in ["cardio", "narrow"] {
         changed(&store, ProjectChange::Close(Text::clipped(name))).await.unwrap();
     }
-    let job_of_ada = job_names::job(&View::of_submitter(&store, ADA), &id).await.unwrap();
+    let job_of_ada = job_names::find_by_id(&View::for_submitter(&store, ADA), &id).await.unwrap();
     assert_eq!(job_of_ada.reason, "cancelled by the end of project cardio");
     assert_eq!(store.job(other).await.unwrap().unwrap().state, JobState::Waiting);
     assert!(store.studies().await.unwrap().iter().all(|study| study.ended_at.is_some()));
@@ -160,7 +164,7 @@ async fn the_one_project_that_fits_is_chosen() {
     let (_dir, store) = scene().await;
     create(&store, "narrow", "agencies = [\"nih\"]").await.unwrap();
     let chosen = async |who, wanted, dataset, agency: &str| {
-        let all = all(&View::of_submitter(&store, who)).await.unwrap();
+        let all = all(&View::for_submitter(&store, who)).await.unwrap();
         match choose(&all, wanted, dataset, &[agency.to_owned()]) {
             Ok(project) => project.map_or("-", ProjectStatus::name).to_owned(),
             Err(error) => error.to_string(),
@@ -183,16 +187,17 @@ async fn a_hidden_dataset_is_as_one_that_is_not_there() {
     let (_dir, store) = scene().await;
     create(&store, "cardio", "hide_datasets = true").await.unwrap();
     let said = async |who: &str| {
-        let view = View::of_submitter(&store, who);
+        let view = View::for_submitter(&store, who);
         let study = "title = \"a\"\npurpose = \"b\"\ndataset = \"flights\"\nepsilon = 2\nuntil = \"2999-01-01\"";
         let mut spec = JobSpec { dataset: "flights".into(), project: None, ..job("cardio") };
         spec.agencies[0] = "nih".to_owned();
         let (nih, flights) = ("nih".parse().unwrap(), "flights".parse().unwrap());
-        let traced = tributary_wire::control::Traced::Dataset(nih, flights);
+        let traced = tributary_wire::control::LineageSubject::Dataset(nih, flights);
         format!(
             "{:?}\n{:?}\n{:?}\n{:?}\n{:?}",
-            crate::catalogue::find(&view, &Wanted::Words(Text::default())).await,
-            crate::catalogue::find(&view, &Wanted::dataset("nih/flights").unwrap()).await,
+            crate::catalogue::find(&view, &CatalogueSearch::Words(Text::default())).await,
+            crate::catalogue::find(&view, &CatalogueSearch::parse_dataset("nih/flights").unwrap())
+                .await,
             crate::models::lineage::report(&view, &traced).await,
             submission::request_study(&store, study, who, &actor()).await,
             submit(&store, &spec, who).await,

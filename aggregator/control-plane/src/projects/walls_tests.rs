@@ -1,23 +1,23 @@
 //! Tests of project isolation: the work of removed members, and the agencies that receive a study.
 
-use tributary_store::access::accounts::Vouched;
+use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, NewCertificate, Offer, Store};
 use tributary_wire::control::ProjectChange;
 
 use super::tests::{job, members, scene, submit};
 use crate::fixtures::projects::{ADA, EVE, actor, changed, create, file, join};
-use crate::studies::{self, Requested, Standing, StudyStatus};
+use crate::studies::{self, ApprovalState, StudyStatus, SubmittedStudy};
 use crate::submission;
 use crate::view::View;
 
-async fn request(store: &Store, more: &str, who: &str) -> Result<Requested, String> {
+async fn request(store: &Store, more: &str, who: &str) -> Result<SubmittedStudy, String> {
     let text = format!(
         "title = \"a\"\npurpose = \"{who}\"\ndataset = \"flights\"\nepsilon = 2\nuntil = \"2999-01-01\"\n{more}"
     );
     submission::request_study(store, &text, who, &actor()).await.map_err(|error| error.to_string())
 }
 
-async fn kept(store: &Store, study: &Requested) -> StudyStatus {
+async fn kept(store: &Store, study: &SubmittedStudy) -> StudyStatus {
     studies::status(&View::whole(store), &study.hash.to_string()).await.unwrap()
 }
 
@@ -27,10 +27,10 @@ async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
     create(&store, "cardio", "").await.unwrap();
     create(&store, "other", "").await.unwrap();
     for name in ["bob", "cy"] {
-        let said = Vouched {
+        let said = ProviderClaims {
             issuer: "here",
             subject: name,
-            shown: name,
+            display_name: name,
             groups: &["hearts".to_owned()],
             email: "",
             group_roles: Some(&["researcher"]),
@@ -38,7 +38,7 @@ async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
             enters_as: Some("researcher"),
             names: &[name.to_owned()],
         };
-        store.vouch(&said, 1).await.unwrap().unwrap();
+        store.record_sign_in(&said, 1).await.unwrap().unwrap();
     }
     members(&store, &["group:hearts", "researcher/cy", EVE], &[]).await.unwrap();
     let mut all = Vec::new();
@@ -55,7 +55,8 @@ async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
     let notes = members(&store, &[], &[ADA, "group:hearts"]).await.unwrap().join("\n");
     for (id, study, ends) in all {
         let (job, study) = (store.job(&id).await.unwrap().unwrap(), kept(&store, &study).await);
-        let (is_failed, named) = (job.state == JobState::Failed, notes.contains(study.short()));
+        let (is_failed, named) =
+            (job.state == JobState::Failed, notes.contains(study.short_hash()));
         assert_eq!([is_failed, study.is_over, notes.contains(&id), named], [ends; 4], "{study:?}");
     }
 }
@@ -65,12 +66,15 @@ async fn a_study_is_said_to_go_where_its_project_is_joined() {
     let (_dir, store) = scene().await;
     create(&store, "cardio", "").await.unwrap();
     let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
-    assert_eq!(study.notes, ["note: it goes to these when they have joined its project: nih"]);
-    assert_eq!(kept(&store, &study).await.agencies[0].standing, Standing::NotJoined);
+    assert_eq!(
+        study.submission_notes,
+        ["note: it goes to these when they have joined its project: nih"]
+    );
+    assert_eq!(kept(&store, &study).await.agencies[0].standing, ApprovalState::NotJoined);
     join(&store, "cardio", &["nih"]).await;
     let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
-    assert_eq!(study.notes, ["note: it goes to these when they are connected: nih"]);
-    assert_eq!(kept(&store, &study).await.agencies[0].standing, Standing::Away);
+    assert_eq!(study.submission_notes, ["note: it goes to these when they are connected: nih"]);
+    assert_eq!(kept(&store, &study).await.agencies[0].standing, ApprovalState::Away);
 }
 
 #[tokio::test]
@@ -108,7 +112,7 @@ async fn a_study_ends_with_its_project_at_the_latest() {
         .unwrap();
     let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(kept(&store, &study).await.study.until, "2998-01-01");
-    assert!(study.notes.last().unwrap().contains("ends with its project on 2998-01-01"));
+    assert!(study.submission_notes.last().unwrap().contains("ends with its project on 2998-01-01"));
 }
 
 #[tokio::test]
@@ -116,6 +120,6 @@ async fn an_older_study_reads_as_if_the_hidden_dataset_were_withdrawn() {
     let (_dir, store) = scene().await;
     let study = request(&store, "", EVE).await.unwrap().hash.to_string();
     create(&store, "cardio", "hide_datasets = true").await.unwrap();
-    let status = studies::status(&View::of_submitter(&store, EVE), &study).await.unwrap();
-    assert_eq!(status.in_short(), "no agency offers its dataset now; ends 2999-01-01");
+    let status = studies::status(&View::for_submitter(&store, EVE), &study).await.unwrap();
+    assert_eq!(status.summary(), "no agency offers its dataset now; ends 2999-01-01");
 }

@@ -1,13 +1,13 @@
-//! Takes a query from its parsed text to a job: [`inquire`], then [`ask`]. `aggregator query` and the portal both go
-//! through these functions, each with its own [`QueryBackend`].
+//! Takes a query from its parsed text to a job: [`prepare_query`], then [`submit_or_reuse`]. `aggregator query` and the
+//! portal both go through these functions, each with its own [`QueryBackend`].
 //!
-//! Waiting is left to the caller, because a command polls while a page is reloaded. [`Ended`](super::Ended) tells both
-//! how a job has ended, and [`Answered`](super::Answered) verifies the answer.
+//! Waiting is left to the caller, because a command polls while a page is reloaded. [`WaitOutcome`](super::WaitOutcome)
+//! tells both how a job has ended, and [`VerifiedAnswer`](super::VerifiedAnswer) verifies the answer.
 
 use tributary_job::JobSpec;
 use tributary_job::query::Person;
 
-use super::{Inquiry, Noise, Subject, remembered};
+use super::{Noise, PreparedQuery, Subject, earlier_query};
 use crate::catalogue::Entry;
 use crate::error::OperationError;
 use crate::jobs::status::JobStatus;
@@ -53,7 +53,7 @@ pub trait QueryBackend {
     /// Queues the job of a prepared query and returns its identifier.
     fn submit(
         &mut self,
-        inquiry: &Inquiry,
+        inquiry: &PreparedQuery,
         spec: &JobSpec,
     ) -> impl Future<Output = Result<String, Self::Error>> + Send;
 
@@ -106,7 +106,7 @@ pub struct QueryJob {
     pub source: JobSource,
 }
 
-/// The action that [`ask`] would take.
+/// The action that [`submit_or_reuse`] would take.
 #[derive(Debug, Clone)]
 pub enum NextStep {
     /// Use this earlier job.
@@ -119,11 +119,11 @@ pub enum NextStep {
 ///
 /// # Errors
 /// [`QueryError`], or from the backend.
-pub async fn inquire<B: QueryBackend>(
+pub async fn prepare_query<B: QueryBackend>(
     backend: &mut B,
     request: QueryRequest<'_>,
     catalogue: &[Entry],
-) -> Result<Inquiry, B::Error> {
+) -> Result<PreparedQuery, B::Error> {
     let QueryRequest { question, noise, person, study, project } = request;
     let study = match study {
         Some(hash) => Some(backend.study(hash).await?),
@@ -136,18 +136,18 @@ pub async fn inquire<B: QueryBackend>(
     if let Some(project) = project.filter(|_| named.is_none()) {
         backend.on_default_project(project);
     }
-    let inquiry = Inquiry::within(project, study.as_ref(), question, catalogue, person, noise);
-    Ok(inquiry.map_err(QueryError::Question)?)
+    let prepared = PreparedQuery::new(project, study.as_ref(), question, catalogue, person, noise);
+    Ok(prepared.map_err(QueryError::Question)?)
 }
 
-/// Decides what [`ask`] would do, without submitting anything. If an earlier job is reused, the agencies that had
-/// refused the query then are left out of the prepared query.
+/// Decides what [`submit_or_reuse`] would do, without submitting anything. If an earlier job is reused, the agencies
+/// that had refused the query then are left out of the prepared query.
 ///
 /// # Errors
 /// [`QueryError::Question`] if too few agencies can be asked, or from the backend.
 pub async fn next_step<B: QueryBackend>(
     backend: &mut B,
-    inquiry: &mut Inquiry,
+    prepared: &mut PreparedQuery,
     reuse: Reuse,
 ) -> Result<NextStep, B::Error> {
     let jobs = match reuse {
@@ -155,21 +155,21 @@ pub async fn next_step<B: QueryBackend>(
         Reuse::Never => Vec::new(),
     };
     // A stored answer costs nothing, so it is looked for before any agency is left out for its limits.
-    let mut earlier = remembered(inquiry, &jobs);
-    while earlier.is_none() && inquiry.leave_out_refusing() {
-        earlier = remembered(inquiry, &jobs);
+    let mut earlier = find_earlier_query(prepared, &jobs);
+    while earlier.is_none() && prepared.leave_out_refusing() {
+        earlier = find_earlier_query(prepared, &jobs);
     }
     if let Some(earlier) = earlier {
-        let spec = inquiry.job(&earlier.agencies).map_err(QueryError::Question)?;
+        let spec = prepared.job(&earlier.agencies).map_err(QueryError::Question)?;
         if backend.has_spec(&earlier.job, &spec).await? {
             for refused in &earlier.refused {
-                inquiry.leave_out(std::slice::from_ref(&refused.agency), &refused.to_string());
+                prepared.leave_out(std::slice::from_ref(&refused.agency), &refused.to_string());
             }
             let source = if earlier.is_done { JobSource::Stored } else { JobSource::UnderWay };
             return Ok(NextStep::Reuse(Box::new(QueryJob { id: earlier.job, spec, source })));
         }
     }
-    let spec = inquiry.job(&inquiry.there()).map_err(QueryError::Question)?;
+    let spec = prepared.job(&prepared.connected_agencies()).map_err(QueryError::Question)?;
     Ok(NextStep::Submit(Box::new(spec)))
 }
 
@@ -178,15 +178,15 @@ pub async fn next_step<B: QueryBackend>(
 ///
 /// # Errors
 /// As [`next_step`].
-pub async fn ask<B: QueryBackend>(
+pub async fn submit_or_reuse<B: QueryBackend>(
     backend: &mut B,
-    inquiry: &mut Inquiry,
+    prepared: &mut PreparedQuery,
     reuse: Reuse,
 ) -> Result<QueryJob, B::Error> {
-    let spec = match next_step(backend, inquiry, reuse).await? {
+    let spec = match next_step(backend, prepared, reuse).await? {
         NextStep::Reuse(job) => return Ok(*job),
         NextStep::Submit(spec) => *spec,
     };
-    let id = backend.submit(inquiry, &spec).await?;
+    let id = backend.submit(prepared, &spec).await?;
     Ok(QueryJob { id, spec, source: JobSource::Submitted })
 }

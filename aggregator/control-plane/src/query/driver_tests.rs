@@ -1,15 +1,15 @@
 //! The steps that command and portal share, on a real store.
 
 use tributary_job::JobSpec;
-use tributary_sql::Question;
+use tributary_sql::ParsedQuery;
 use tributary_store::{Commit, JobState, Store};
 
 use super::driver::{self, JobSource, NextStep, QueryBackend, QueryRequest, Reuse};
 use super::tests::{DELAY, five};
-use super::{Inquiry, Noise, USUAL_NOISE};
+use super::{DEFAULT_NOISE, Noise, PreparedQuery};
 use crate::fixtures::projects::{ADA, actor};
 use crate::jobs::status::JobStatus;
-use crate::jobs::{arrange, job_names};
+use crate::jobs::{job_names, queue};
 use crate::projects::{self, ProjectStatus};
 use crate::studies::{self, StudyStatus};
 use crate::submission;
@@ -29,30 +29,30 @@ impl QueryBackend for Backend {
     }
 
     async fn jobs(&mut self) -> anyhow::Result<Vec<JobStatus>> {
-        Ok(arrange::statuses(&self.0).await?)
+        Ok(queue::statuses(&self.0).await?)
     }
 
     async fn has_spec(&mut self, job: &str, spec: &JobSpec) -> anyhow::Result<bool> {
-        Ok(job_names::job(&self.0, job).await?.spec().is_ok_and(|stored| stored == spec))
+        Ok(job_names::find_by_id(&self.0, job).await?.spec().is_ok_and(|stored| stored == spec))
     }
 
-    async fn submit(&mut self, _: &Inquiry, spec: &JobSpec) -> anyhow::Result<String> {
+    async fn submit(&mut self, _: &PreparedQuery, spec: &JobSpec) -> anyhow::Result<String> {
         Ok(submission::submit(self.0.store(), spec, None, ADA, &actor()).await?.id)
     }
 }
 
-async fn scene() -> (tempfile::TempDir, Store, Backend, Inquiry) {
+async fn scene() -> (tempfile::TempDir, Store, Backend, PreparedQuery) {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let mut backend = Backend(View::whole(&store));
     let request = QueryRequest {
-        question: &Question::parse("SELECT AVG(delay) FROM flights").unwrap(),
-        noise: Noise::Multiplier(USUAL_NOISE),
+        question: &ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap(),
+        noise: Noise::Multiplier(DEFAULT_NOISE),
         person: None,
         study: None,
         project: None,
     };
-    let inquiry = driver::inquire(&mut backend, request, &five(DELAY)).await.unwrap();
+    let inquiry = driver::prepare_query(&mut backend, request, &five(DELAY)).await.unwrap();
     (dir, store, backend, inquiry)
 }
 
@@ -63,7 +63,7 @@ async fn a_question_is_submitted_once_unless_reuse_is_forbidden() {
     assert!(matches!(step, NextStep::Submit(_)) && store.jobs().await.unwrap().is_empty());
 
     let mut ask = async |reuse| {
-        let job = driver::ask(&mut backend, &mut inquiry, reuse).await.unwrap();
+        let job = driver::submit_or_reuse(&mut backend, &mut inquiry, reuse).await.unwrap();
         (job.id, job.source)
     };
     let (first, source) = ask(Reuse::Allowed).await;
@@ -79,9 +79,9 @@ async fn a_question_is_submitted_once_unless_reuse_is_forbidden() {
 #[tokio::test]
 async fn a_job_that_only_has_the_name_of_the_question_is_not_reused() {
     let (_dir, store, mut backend, mut inquiry) = scene().await;
-    let name = inquiry.job(&inquiry.there()).unwrap().name;
+    let name = inquiry.job(&inquiry.connected_agencies()).unwrap().name;
     let other = include_str!("../../../../simulations/scenarios/toy-job.toml");
     store.submit("other", &name, other, ADA, 1, None).await.unwrap();
-    let job = driver::ask(&mut backend, &mut inquiry, Reuse::Allowed).await.unwrap();
+    let job = driver::submit_or_reuse(&mut backend, &mut inquiry, Reuse::Allowed).await.unwrap();
     assert_eq!(job.source, JobSource::Submitted);
 }

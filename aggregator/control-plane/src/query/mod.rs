@@ -3,33 +3,33 @@
 //! Agencies receive only the compiled query. This module works from dataset cards, job statuses and evidence. It uses
 //! no connection or store, so it runs in both the client and the aggregator.
 
-mod answered;
 mod columns;
 pub mod driver;
 #[cfg(test)]
 mod driver_tests;
-mod ended;
+mod earlier_query;
 mod example;
-mod inquiry;
 mod outliers;
+mod prepared;
 mod refusals;
-mod remembered;
 mod repeated;
 mod subject;
 #[cfg(test)]
 mod tests;
 mod units;
+mod verified_answer;
+mod wait_outcome;
 mod waiting;
 
-pub use answered::{AnswerContent, Answered};
-pub use ended::{Ended, PATIENCE};
+pub use earlier_query::{EarlierQuery, find_earlier_query, is_manifest_of};
 pub use example::example;
-pub use inquiry::{
-    Agency, Inquiry, LEAST_AGENCIES, LeftOut, Noise, USUAL_NOISE, UnreachableAccuracy,
-    agencies_in_words, few, protects_persons,
+pub use prepared::{
+    Agency, DEFAULT_NOISE, MIN_AGENCIES, Noise, OmittedAgency, PreparedQuery, UnreachableAccuracy,
+    few_agencies_warning, format_agency_count, protects_persons,
 };
-pub use refusals::{OUTSIDE_PROJECT, Refused};
-pub use remembered::{Remembered, is_of, remembered};
+pub use refusals::{OUTSIDE_PROJECT, QueryRefusal};
 pub use subject::{Subject, analysis_schema};
 pub use units::mixed_units;
-pub use waiting::{Missing, Words};
+pub use verified_answer::{AnswerContent, VerifiedAnswer};
+pub use wait_outcome::{RECONNECT_GRACE, WaitOutcome};
+pub use waiting::{MissingAgencies, ProgressMessages};

@@ -7,26 +7,26 @@ use super::columns::bounds;
 
 /// Bounds may exceed the median bounds by this multiple of their range. That admits seconds instead of minutes, but not
 /// milliseconds.
-const FAR: f64 = 100.0;
+const MAX_RANGE_FACTOR: f64 = 100.0;
 
 /// The lowest and highest acceptable bound of each column.
 #[derive(Debug)]
-pub struct UsualBounds(Vec<(String, f64, f64)>);
+pub struct AcceptedBounds(Vec<(String, f64, f64)>);
 
-impl UsualBounds {
+impl AcceptedBounds {
     /// Derives the limits from the cards' median bounds.
-    pub fn of(cards: &[&DatasetCard], columns: Vec<String>) -> Self {
+    pub fn from_cards(cards: &[&DatasetCard], columns: Vec<String>) -> Self {
         let usual = |name: String| {
             let all = cards.iter().filter_map(|card| bounds(card, &name));
-            let (mut least, mut most): (Vec<f64>, Vec<f64>) = all.unzip();
-            least.sort_by(f64::total_cmp);
-            most.sort_by(f64::total_cmp);
+            let (mut minima, mut maxima): (Vec<f64>, Vec<f64>) = all.unzip();
+            minima.sort_by(f64::total_cmp);
+            maxima.sort_by(f64::total_cmp);
             // With an even number of cards, take the outer medians so that both halves are accepted.
             let (low, high) =
-                (least.get(least.len().checked_sub(1)? / 2)?, most.get(most.len() / 2)?);
+                (minima.get(minima.len().checked_sub(1)? / 2)?, maxima.get(maxima.len() / 2)?);
             // One code alone has no range.
             let range = if high > low { high - low } else { 1.0 };
-            Some((name, low - FAR * range, high + FAR * range))
+            Some((name, low - MAX_RANGE_FACTOR * range, high + MAX_RANGE_FACTOR * range))
         };
         Self(columns.into_iter().filter_map(usual).collect())
     }

@@ -13,7 +13,7 @@ pub const OUTSIDE_PROJECT: &str = "it is not in the project, or the project has 
 
 /// The agency whose node restarted while a query waited, if the job has ended for that. It can answer the same query
 /// in another job.
-pub(super) fn restarted(status: &JobStatus) -> Option<&str> {
+pub(super) fn restarted_agency(status: &JobStatus) -> Option<&str> {
     let refusal = final_refusal(status)?;
     (refusal.reason.detail == Some(RefusalDetail::AlreadyEnded)).then_some(&refusal.agency)
 }
@@ -27,17 +27,17 @@ fn final_refusal(status: &JobStatus) -> Option<&AgencyRefusal> {
 
 /// An agency's refusal of a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct QueryRefusal {
     /// The agency.
     pub agency: String,
     /// The refusal code, with any public figures.
     pub reason: RefusalReason,
 }
 
-impl Refused {
+impl QueryRefusal {
     /// The refusal for which a job has ended, if it has ended for one.
-    pub fn of(status: &JobStatus) -> Option<Self> {
-        if restarted(status).is_some() {
+    pub fn from_status(status: &JobStatus) -> Option<Self> {
+        if restarted_agency(status).is_some() {
             return None;
         }
         let AgencyRefusal { agency, reason } = final_refusal(status)?.clone();
@@ -56,7 +56,7 @@ impl Refused {
 }
 
 /// Formats the refusal without the agency's name.
-impl fmt::Display for Refused {
+impl fmt::Display for QueryRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "it refuses ({})", self.reason)?;
         if self.reason.detail == Some(RefusalDetail::ProjectRequired) {

@@ -2,31 +2,35 @@
 
 use tributary_job::JobSpec;
 
-use super::{Agency, Inquiry, LeftOut};
+use super::{Agency, OmittedAgency, PreparedQuery};
 use crate::catalogue::Entry;
 use crate::studies::StudyStatus;
 
-impl Inquiry {
+impl PreparedQuery {
     /// Prepares a job's query again, or returns `None` for a training job. `study` is the job's study. No agencies are
     /// added, because checking their cards would require the SQL text.
-    pub fn again(spec: &JobSpec, catalogue: &[Entry], study: Option<&StudyStatus>) -> Option<Self> {
+    pub fn from_earlier_job(
+        spec: &JobSpec,
+        catalogue: &[Entry],
+        study: Option<&StudyStatus>,
+    ) -> Option<Self> {
         let (mut agencies, mut left_out) = (Vec::new(), Vec::new());
         for name in &spec.agencies {
             let has = |entry: &&Entry| {
                 let report = &entry.report;
                 report.agency.as_str() == name && report.dataset.as_str() == spec.dataset
             };
-            let lacks = study.and_then(|study| study.lacks(name));
-            match (lacks, catalogue.iter().find(has)) {
+            let exclusion = study.and_then(|study| study.exclusion_reason(name));
+            match (exclusion, catalogue.iter().find(has)) {
                 (None, Some(entry)) => agencies.push(Agency {
                     name: name.clone(),
                     records: entry.report.declared_records,
-                    away: entry.report.away,
+                    is_disconnected: entry.report.away,
                 }),
-                (lacks, _) => {
+                (exclusion, _) => {
                     let gone = || "it no longer offers this dataset".to_owned();
-                    let why = lacks.unwrap_or_else(gone);
-                    left_out.push(LeftOut { agency: name.clone(), why });
+                    let why = exclusion.unwrap_or_else(gone);
+                    left_out.push(OmittedAgency { agency: name.clone(), reason: why });
                 }
             }
         }

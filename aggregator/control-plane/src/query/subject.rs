@@ -1,12 +1,12 @@
-//! The subject of an [`Inquiry`](super::Inquiry): an SQL query or a statistical analysis.
+//! The subject of an [`PreparedQuery`](super::PreparedQuery): an SQL query or a statistical analysis.
 
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::QuerySpec;
-use tributary_sql::{Options, Question};
+use tributary_sql::{Options, ParsedQuery};
 use tributary_statistics::{AnalysisQuestion, Schema};
 
 use super::columns::Columns;
-use super::inquiry::unknown;
+use super::prepared::unknown_table_message;
 use crate::catalogue::Entry;
 
 /// A request that compiles to a typed query, given the cards of the eligible agencies.
@@ -28,7 +28,7 @@ pub trait Subject: Sync {
     ) -> anyhow::Result<(QuerySpec, Vec<String>)>;
 }
 
-impl Subject for Question {
+impl Subject for ParsedQuery {
     fn table(&self) -> &str {
         Self::table(self)
     }
@@ -42,8 +42,8 @@ impl Subject for Question {
         cards: &[(&Entry, &DatasetCard)],
         options: &Options,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        let columns = Columns::of(cards.iter().map(|(_, card)| *card));
-        Ok(self.ask_with_remarks(&columns.schema(), options)?)
+        let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
+        Ok(self.compile_with_remarks(&columns.schema(), options)?)
     }
 }
 
@@ -82,7 +82,7 @@ pub fn analysis_schema(
         .iter()
         .filter(|entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table))
         .collect();
-    anyhow::ensure!(!entries.is_empty(), unknown(table, catalogue));
+    anyhow::ensure!(!entries.is_empty(), unknown_table_message(table, catalogue));
     entries.sort_by_key(|entry| entry.report.agency.as_str());
     let cards: Vec<_> =
         entries.into_iter().filter_map(|entry| Some((entry, entry.card.as_ref()?))).collect();
@@ -99,11 +99,11 @@ fn schemas(
     question: &AnalysisQuestion<'_>,
     cards: &[(&Entry, &DatasetCard)],
 ) -> anyhow::Result<(tributary_sql::Schema, Schema, Vec<String>)> {
-    let columns = Columns::of(cards.iter().map(|(_, card)| *card));
+    let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
     let known = columns.schema();
     let is_usable = |name: &str| {
         !question.takes_all_columns()
-            || cards.iter().all(|(_, card)| columns.lacks(card, name).is_none())
+            || cards.iter().all(|(_, card)| columns.exclusion_reason(card, name).is_none())
     };
     let (usable, lacking): (Vec<_>, Vec<_>) =
         known.columns().iter().cloned().partition(|(name, _)| is_usable(name));

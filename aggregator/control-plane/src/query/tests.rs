@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tributary_job::catalogue::{DatasetCard, Facts};
+use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
 use tributary_job::query::{Column, Key, Person};
 use tributary_job::{JobSpec, Manifest};
-use tributary_sql::Question;
+use tributary_sql::ParsedQuery;
 use tributary_store::JobState;
 use tributary_wire::control::CatalogueEntry;
 
@@ -26,7 +26,7 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
             "title = \"Flights\"\ndescription = \"x\"\ncontact = {{ name = \"x\", email = \"a@b.example\" }}\n\
              terms = {{ permission = \"GRU\" }}\n{columns}"
         );
-        let facts = Facts {
+        let facts = RegistrationFacts {
             agency: agency.into(),
             dataset: "flights".into(),
             records: 20_000,
@@ -53,19 +53,19 @@ pub(super) fn five(columns: &str) -> Vec<Entry> {
     ["ua", "dl", "aa", "b6", "wn"].map(|agency| entry(agency, Some(columns), "record")).into()
 }
 
-fn inquire(sql: &str, entries: &[Entry]) -> anyhow::Result<Inquiry> {
-    Inquiry::within(
+fn inquire(sql: &str, entries: &[Entry]) -> anyhow::Result<PreparedQuery> {
+    PreparedQuery::new(
         None,
         None,
-        &Question::parse(sql).unwrap(),
+        &ParsedQuery::parse(sql).unwrap(),
         entries,
         None,
         Noise::Multiplier(20.0),
     )
 }
 
-fn asked(inquiry: &Inquiry) -> JobSpec {
-    inquiry.job(&inquiry.there()).unwrap()
+fn asked(inquiry: &PreparedQuery) -> JobSpec {
+    inquiry.job(&inquiry.connected_agencies()).unwrap()
 }
 
 const BY_PORT: &str = "SELECT port, COUNT(*), AVG(delay) FROM Flights GROUP BY port";
@@ -98,7 +98,7 @@ fn one_card_makes_no_answer_coarse_and_stops_no_question() {
     let inquiry = inquire("SELECT AVG(delay) FROM flights", &entries).unwrap();
     let job = asked(&inquiry);
     assert_eq!(job.query.unwrap().columns["delay"], Column::Number { min: -600.0, max: 3600.0 });
-    let why: Vec<String> = inquiry.reasons(&job.agencies).collect();
+    let why: Vec<String> = inquiry.omission_reasons(&job.agencies).collect();
     assert_eq!(why, ["zz: the bounds of delay on its card are far beyond those of others"]);
     let one = asked(&inquire("SELECT COUNT(*) FROM flights WHERE port = 'JFK'", &entries).unwrap());
     assert_eq!(one.agencies.len(), 7);
@@ -114,7 +114,8 @@ fn whoever_asks_hears_of_agencies_with_another_unit() {
     entries.push(entry("zz", Some(&of("")), "record"));
     let mut job = asked(&inquire("SELECT AVG(delay) FROM flights", &entries).unwrap());
     let said = mixed_units(&job, &entries).join("\n");
-    let units = "delay has inconsistent units: according to the agencies' cards it is s at hp; min at ";
+    let units =
+        "delay has inconsistent units: according to the agencies' cards it is s at hp; min at ";
     assert!(said.starts_with(units) && said.contains("with a mapping"), "{said}");
     // Unread columns and agencies outside the query cause no warning.
     let count = asked(&inquire("SELECT COUNT(*) FROM flights", &entries).unwrap());
@@ -134,7 +135,7 @@ fn lists_of_numbers_are_numbers_and_lists_of_true_and_false_are_truth_values() {
     let values = vec![1.0, 2.0, 10.0];
     assert_eq!(query.groups, [Key::Numbers { column: "month".into(), values }]);
     assert!(matches!(&query.columns["zip"], Column::Text { values } if values.len() == 2));
-    assert!(Column::is_truth(query.columns["late"].values()));
+    assert!(Column::is_boolean(query.columns["late"].values()));
 }
 
 /// Different spellings merge into one value, and a new agency does not change the others' values.
@@ -196,7 +197,7 @@ fn days_are_asked_for_by_bounds_or_lists() {
     let sql = "SELECT MONTH(day), COUNT(*) FROM flights WHERE day >= '2013-02-01' GROUP BY 1";
     let job = asked(&inquire(sql, &entries).unwrap());
     let query = job.query.clone().unwrap();
-    assert!(query.reads_days() && job.agencies.len() == 6);
+    assert!(query.reads_dates() && job.agencies.len() == 6);
     assert!(matches!(query.columns["day"], Column::Time { min: 15706.0, max: 16102.0, .. }));
     assert_eq!(JobSpec::from_toml(&toml::to_string(&job).unwrap()).unwrap(), job);
     // A constant that no card covers is rejected before any budget is spent.
@@ -238,9 +239,9 @@ fn who_cannot_answer_is_named_and_left_out() {
         entries.push(entry(agency, columns.map(String::as_str), unit));
     }
     let inquiry = inquire(BY_PORT, &entries).unwrap();
-    let there = inquiry.there();
+    let there = inquiry.connected_agencies();
     assert_eq!(there, ["aa", "b6", "dl", "wn"]);
-    let mut why: Vec<String> = inquiry.reasons(&there).collect();
+    let mut why: Vec<String> = inquiry.omission_reasons(&there).collect();
     why.sort();
     assert_eq!(
         why,
@@ -270,9 +271,10 @@ fn who_cannot_answer_is_named_and_left_out() {
 fn persons_are_protected_where_the_cards_say_so() {
     let entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(DELAY), "person")).into();
-    let question = Question::parse("SELECT AVG(delay) FROM flights").unwrap();
-    let of =
-        |person| Inquiry::within(None, None, &question, &entries, person, Noise::Multiplier(20.0));
+    let question = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
+    let of = |person| {
+        PreparedQuery::new(None, None, &question, &entries, person, Noise::Multiplier(20.0))
+    };
     let error = of(None).unwrap_err().to_string();
     assert!(error.contains("--person COLUMN"), "{error}");
     assert!(protects_persons("Flights", &entries) && !protects_persons("trains", &entries));
@@ -285,10 +287,10 @@ fn persons_are_protected_where_the_cards_say_so() {
 #[test]
 fn the_noise_follows_from_the_wished_width() {
     let entries = five(DELAY);
-    let question = Question::parse("SELECT COUNT(*), AVG(delay) FROM flights").unwrap();
+    let question = ParsedQuery::parse("SELECT COUNT(*), AVG(delay) FROM flights").unwrap();
     let width = |noise| {
-        let inquiry = Inquiry::within(None, None, &question, &entries, None, noise).unwrap();
-        let forecast = inquiry.forecast(&inquiry.there()).unwrap();
+        let inquiry = PreparedQuery::new(None, None, &question, &entries, None, noise).unwrap();
+        let forecast = inquiry.forecast(&inquiry.connected_agencies()).unwrap();
         let job = asked(&inquiry);
         assert_eq!(job.secure_aggregation.min_survivors, 5, "what most policies ask for");
         (forecast.count, job.query.unwrap().noise_multiplier)
@@ -297,13 +299,13 @@ fn the_noise_follows_from_the_wished_width() {
     let (narrow, multiplier) = width(Noise::Within(usual / 2.0));
     assert!(narrow <= usual / 2.0 && narrow > 0.48 * usual, "{narrow} {usual}");
     assert!(multiplier.to_string().len() <= 4, "{multiplier} has few digits");
-    let tiny =
-        Inquiry::within(None, None, &question, &entries, None, Noise::Within(0.001)).unwrap_err();
+    let tiny = PreparedQuery::new(None, None, &question, &entries, None, Noise::Within(0.001))
+        .unwrap_err();
     assert!(tiny.to_string().contains("--within 0.001"), "{tiny}");
 }
 
-fn job(inquiry: &Inquiry, without: &[&str], state: JobState, reason: &str) -> JobStatus {
-    let mut agencies = inquiry.there();
+fn job(inquiry: &PreparedQuery, without: &[&str], state: JobState, reason: &str) -> JobStatus {
+    let mut agencies = inquiry.connected_agencies();
     agencies.retain(|agency| !without.contains(&agency.as_str()));
     let name = inquiry.job(&agencies).unwrap().name;
     let text = format!(
@@ -318,18 +320,22 @@ fn job(inquiry: &Inquiry, without: &[&str], state: JobState, reason: &str) -> Jo
 fn from_older_aggregator(status: &JobStatus) -> JobStatus {
     let mut json = serde_json::to_value(status).unwrap();
     json.as_object_mut().unwrap().remove("deferrals");
-    JobStatus::from_afar(&json.to_string()).unwrap()
+    JobStatus::from_remote_json(&json.to_string()).unwrap()
 }
 
 #[test]
 fn what_was_asked_before_is_found_also_behind_refusals() {
     let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
-    assert_eq!(remembered(&inquiry, &[]), None);
+    assert_eq!(find_earlier_query(&inquiry, &[]), None);
     let refusal = "ua refuses the job: policy-operation: operation query";
     let first = job(&inquiry, &[], JobState::Failed, refusal);
-    assert_eq!(remembered(&inquiry, std::slice::from_ref(&first)), None, "nobody has answered");
+    assert_eq!(
+        find_earlier_query(&inquiry, std::slice::from_ref(&first)),
+        None,
+        "nobody has answered"
+    );
     let second = job(&inquiry, &["ua"], JobState::Done, "");
-    let known = remembered(&inquiry, &[first.clone(), second]).unwrap();
+    let known = find_earlier_query(&inquiry, &[first.clone(), second]).unwrap();
     assert_eq!(known.agencies, ["aa", "b6", "dl", "wn"]);
     assert!(known.is_done && known.refused[0].agency == "ua");
     let said = known.refused[0].to_string();
@@ -340,29 +346,29 @@ fn what_was_asked_before_is_found_also_behind_refusals() {
     // A job that waits for an agency is not reused, but a running one is.
     let waits = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
     let waits = job(&inquiry, &[], JobState::Waiting, waits);
-    assert_eq!(remembered(&inquiry, std::slice::from_ref(&waits)), None);
-    assert_eq!(Missing::of(&waits).unwrap().agencies, ["wn", "dl"]);
+    assert_eq!(find_earlier_query(&inquiry, std::slice::from_ref(&waits)), None);
+    assert_eq!(MissingAgencies::from_status(&waits).unwrap().agencies, ["wn", "dl"]);
     let late = "not every agency accepted in time; missing: wn, dl; not yet: dl (not-approved)";
     let failed = |reason| job(&inquiry, &[], JobState::Failed, reason);
-    assert_eq!(Missing::until_the_end(&failed(late)).unwrap().agencies, ["wn", "dl"]);
-    assert_eq!(Missing::until_the_end(&failed("cancelled by ada")), None);
+    assert_eq!(MissingAgencies::from_timeout(&failed(late)).unwrap().agencies, ["wn", "dl"]);
+    assert_eq!(MissingAgencies::from_timeout(&failed("cancelled by ada")), None);
     let runs = job(&inquiry, &[], JobState::Training, "");
-    assert!(!remembered(&inquiry, &[first, runs]).unwrap().is_done);
+    assert!(!find_earlier_query(&inquiry, &[first, runs]).unwrap().is_done);
 }
 
 #[test]
 fn under_a_study_those_are_asked_who_have_approved_it() {
     let (sql, entries) = ("SELECT COUNT(*) FROM flights", five(DELAY));
-    let question = Question::parse(sql).unwrap();
+    let question = ParsedQuery::parse(sql).unwrap();
     let under = |study: &StudyStatus| {
-        Inquiry::within(None, Some(study), &question, &entries, None, Noise::Multiplier(20.0))
+        PreparedQuery::new(None, Some(study), &question, &entries, None, Noise::Multiplier(20.0))
     };
     let mut study = approved(&["aa", "b6", "wn"]);
     let inquiry = under(&study).unwrap();
     let spec = asked(&inquiry);
     assert_eq!(spec.agencies, ["aa", "b6", "wn"]);
     assert_eq!(spec.study.as_ref(), Some(&study.hash));
-    let why: Vec<String> = inquiry.reasons(&spec.agencies).collect();
+    let why: Vec<String> = inquiry.omission_reasons(&spec.agencies).collect();
     let refused = "dl: it has not approved the study (refused by a data steward there)";
     assert_eq!(why, [refused, "ua: the study was not sent to it"]);
 
@@ -370,10 +376,10 @@ fn under_a_study_those_are_asked_who_have_approved_it() {
     let mut plain = inquire(sql, &entries).unwrap();
     plain.agencies.retain(|agency| spec.agencies.contains(&agency.name));
     let done = job(&plain, &[], JobState::Done, "");
-    assert_eq!(remembered(&inquiry, &[done]), None);
+    assert_eq!(find_earlier_query(&inquiry, &[done]), None);
     let own = job(&inquiry, &[], JobState::Done, "");
-    assert!(remembered(&inquiry, &[own]).is_some_and(|known| known.is_done));
-    assert!(!spec.has_name_of_another_question());
+    assert!(find_earlier_query(&inquiry, &[own]).is_some_and(|known| known.is_done));
+    assert!(!spec.has_name_of_another_query());
     assert_ne!(spec.name, asked(&plain).name);
 
     study.is_over = true;
@@ -381,7 +387,12 @@ fn under_a_study_those_are_asked_who_have_approved_it() {
     (study.is_over, study.study.dataset) = (false, "trains".to_owned());
     assert!(under(&study).unwrap_err().to_string().contains("is about trains"));
     let few = under(&approved(&["aa"])).unwrap();
-    assert!(few.job(&few.there()).unwrap_err().to_string().contains("dl: it has not approved"));
+    assert!(
+        few.job(&few.connected_agencies())
+            .unwrap_err()
+            .to_string()
+            .contains("dl: it has not approved")
+    );
 }
 
 #[test]
@@ -389,14 +400,15 @@ fn what_was_refused_for_its_study_is_asked_anew() {
     let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
     for (code, words) in [("policy-terms", "catalogue show"), ("unknown-study", "access status")] {
         let reason = format!("ua refuses the job: {code}");
-        let refused =
-            Refused::of(&job(&inquiry, &[], JobState::Failed, &reason)).unwrap().to_string();
+        let refused = QueryRefusal::from_status(&job(&inquiry, &[], JobState::Failed, &reason))
+            .unwrap()
+            .to_string();
         assert!(refused.contains(words), "{refused}");
         let jobs = [
             job(&inquiry, &[], JobState::Failed, &reason),
             job(&inquiry, &["ua"], JobState::Done, ""),
         ];
-        assert_eq!(remembered(&inquiry, &jobs), None);
+        assert_eq!(find_earlier_query(&inquiry, &jobs), None);
     }
 }
 
@@ -404,7 +416,9 @@ fn what_was_refused_for_its_study_is_asked_anew() {
 fn an_agency_whose_table_cannot_be_read_is_not_told_to_look_for_a_column() {
     let reason = "ua refuses the job: technical problem there: the dataset cannot be read now";
     let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
-    let refused = Refused::of(&job(&inquiry, &[], JobState::Failed, reason)).unwrap().to_string();
+    let refused = QueryRefusal::from_status(&job(&inquiry, &[], JobState::Failed, reason))
+        .unwrap()
+        .to_string();
     assert_eq!(refused, "it refuses (technical problem there: the dataset cannot be read now)");
 }
 
@@ -415,14 +429,14 @@ fn evidence_is_that_of_the_job_that_was_asked_for() {
     let job = format!("{}-1f2e3d4c", spec.name);
     let (nonce, roster) = (job.clone(), Vec::new());
     let manifest = Manifest { version: 5, spec, roster, aggregator_key, nonce, start: None };
-    assert!(is_of(&manifest, &job));
-    assert!(!is_of(&manifest, "query-0123456789ab-1f2e3d4c"));
+    assert!(is_manifest_of(&manifest, &job));
+    assert!(!is_manifest_of(&manifest, "query-0123456789ab-1f2e3d4c"));
     // The answer to a different query with the same job name.
     let mut other = manifest.clone();
     other.spec.dataset = "trains".to_owned();
-    assert!(!is_of(&other, &job));
+    assert!(!is_manifest_of(&other, &job));
     other.spec.name = "query-0123456789ab".to_owned();
-    assert!(!is_of(&other, &job));
+    assert!(!is_manifest_of(&other, &job));
 }
 
 #[test]
@@ -437,7 +451,7 @@ fn whoever_is_left_out_is_one_less() {
 fn people_and_hours_are_named_once_and_what_is_usual_is_not() {
     let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
     let mut status = job(&inquiry, &[], JobState::Training, "");
-    let (mut words, soon) = (Words::default(), Duration::from_millis(500));
+    let (mut words, soon) = (ProgressMessages::default(), Duration::from_millis(500));
     status.asked = vec!["ua".to_owned()];
     status.step = "agencies look at the offer".to_owned();
     assert!(words.new_lines(&status, soon).is_empty());
@@ -457,10 +471,10 @@ fn people_and_hours_are_named_once_and_what_is_usual_is_not() {
 fn waiting_ends_with_an_answer_or_with_those_who_give_none() {
     let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
     let of = |state, reason: &str, is_late| {
-        let ended = Ended::of(&job(&inquiry, &[], state, reason), is_late);
+        let ended = WaitOutcome::from_status(&job(&inquiry, &[], state, reason), is_late);
         ended.map_err(|error| error.to_string())
     };
-    assert_eq!(of(JobState::Done, "", false), Ok(Some(Ended::Done)));
+    assert_eq!(of(JobState::Done, "", false), Ok(Some(WaitOutcome::Done)));
     assert_eq!(of(JobState::Training, "", true), Ok(None));
     let waits = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
     assert_eq!(of(JobState::Waiting, waits, false), Ok(None));
@@ -471,7 +485,7 @@ fn waiting_ends_with_an_answer_or_with_those_who_give_none() {
         (JobState::Failed, "ua refuses the job: budget-spent", vec!["ua"]),
     ] {
         let ended = of(state, reason, true).unwrap().unwrap();
-        assert_eq!(ended.without().unwrap().0, agencies);
+        assert_eq!(ended.blocking_agencies().unwrap().0, agencies);
     }
     assert_eq!(
         of(JobState::Failed, "cancelled by ada", true),
@@ -481,7 +495,7 @@ fn waiting_ends_with_an_answer_or_with_those_who_give_none() {
     let closed = "ua refuses the job: unsupported: this job has ended here before";
     let said = of(JobState::Failed, closed, true).unwrap_err();
     assert!(said.contains("ua restarted") && said.contains("ask again"), "{said}");
-    assert_eq!(Refused::of(&job(&inquiry, &[], JobState::Failed, closed)), None);
+    assert_eq!(QueryRefusal::from_status(&job(&inquiry, &[], JobState::Failed, closed)), None);
 }
 
 #[test]
@@ -489,14 +503,21 @@ fn an_earlier_question_goes_to_those_of_its_agencies_that_can_still_answer() {
     let (sql, mut entries) = ("SELECT COUNT(*) FROM flights", five(DELAY));
     let spec = asked(&inquire(sql, &entries).unwrap());
     entries.retain(|entry| entry.report.agency.as_str() != "ua");
-    let again = Inquiry::again(&spec, &entries, None).unwrap();
-    let there = again.there();
-    let why: Vec<String> = again.reasons(&there).collect();
+    let again = PreparedQuery::from_earlier_job(&spec, &entries, None).unwrap();
+    let there = again.connected_agencies();
+    let why: Vec<String> = again.omission_reasons(&there).collect();
     assert_eq!(why, ["ua: it no longer offers this dataset"]);
     assert_eq!(asked(&again), asked(&inquire(sql, &entries).unwrap()), "its answer is found");
     let study = approved(&["aa", "b6", "wn"]);
-    assert_eq!(Inquiry::again(&spec, &entries, Some(&study)).unwrap().there(), ["aa", "b6", "wn"]);
-    assert!(Inquiry::again(&JobSpec { query: None, ..spec }, &entries, None).is_none());
+    assert_eq!(
+        PreparedQuery::from_earlier_job(&spec, &entries, Some(&study))
+            .unwrap()
+            .connected_agencies(),
+        ["aa", "b6", "wn"]
+    );
+    assert!(
+        PreparedQuery::from_earlier_job(&JobSpec { query: None, ..spec }, &entries, None).is_none()
+    );
 }
 
 #[test]

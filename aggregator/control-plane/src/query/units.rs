@@ -6,10 +6,10 @@ use tributary_job::JobSpec;
 
 use super::columns::unit_of;
 use crate::catalogue::Entry;
-use crate::text::some_of;
+use crate::text::join_truncated;
 
 /// Maximum number of agencies named per unit.
-const NAMED: usize = 5;
+const MAX_NAMED_AGENCIES: usize = 5;
 
 /// Returns a warning for each queried column whose unit differs between the queried agencies. Cards without a unit are
 /// ignored.
@@ -21,10 +21,10 @@ pub fn mixed_units(question: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
     };
     let asked: Vec<&Entry> = catalogue.iter().filter(is_asked).collect();
     let columns = question.query.iter().flat_map(|query| query.sources());
-    columns.filter_map(|column| mixed(column, &asked)).collect()
+    columns.filter_map(|column| column_warning(column, &asked)).collect()
 }
 
-fn mixed(column: &str, asked: &[&Entry]) -> Option<String> {
+fn column_warning(column: &str, asked: &[&Entry]) -> Option<String> {
     let mut units: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for entry in asked {
         let unit = entry.card.as_ref().and_then(|card| unit_of(card, column));
@@ -38,15 +38,17 @@ fn mixed(column: &str, asked: &[&Entry]) -> Option<String> {
     // List the rarest units first.
     let mut units: Vec<(&str, Vec<&str>)> = units.into_iter().collect();
     units.sort_by_key(|(_, agencies)| agencies.len());
-    let said: Vec<String> =
-        units.iter().map(|(unit, agencies)| format!("{unit} at {}", named(agencies))).collect();
+    let descriptions: Vec<String> = units
+        .iter()
+        .map(|(unit, agencies)| format!("{unit} at {}", format_agencies(agencies)))
+        .collect();
     Some(format!(
         "{column} has inconsistent units: according to the agencies' cards it is {}. The answer uses the numbers \
          unconverted. The agency that differs can convert its column with a mapping; its card names a contact",
-        said.join("; ")
+        descriptions.join("; ")
     ))
 }
 
-fn named(agencies: &[&str]) -> String {
-    some_of(agencies, NAMED).unwrap_or_default()
+fn format_agencies(agencies: &[&str]) -> String {
+    join_truncated(agencies, MAX_NAMED_AGENCIES).unwrap_or_default()
 }

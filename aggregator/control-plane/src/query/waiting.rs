@@ -10,20 +10,20 @@ use tributary_wire::session::RefusalCode;
 use crate::jobs::status::JobStatus;
 
 /// Ordinary waits are not reported during this initial period.
-const USUAL: Duration = Duration::from_secs(3);
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 /// The agencies that prevent a job from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Missing {
+pub struct MissingAgencies {
     /// The agencies.
     pub agencies: Vec<String>,
     /// The reason, for display.
     pub why: String,
 }
 
-impl Missing {
+impl MissingAgencies {
     /// Returns the agencies that a waiting job lacks, if any.
-    pub fn of(status: &JobStatus) -> Option<Self> {
+    pub fn from_status(status: &JobStatus) -> Option<Self> {
         let (agencies, why) = match status.wait_reason.as_ref()? {
             WaitReason::AgenciesMissing { agencies } => {
                 (agencies, "it is not connected with this dataset")
@@ -42,9 +42,12 @@ impl Missing {
     }
 
     /// Returns the agencies that did not accept a job before its deadline, if it ended for that reason.
-    pub fn until_the_end(status: &JobStatus) -> Option<Self> {
+    pub fn from_timeout(status: &JobStatus) -> Option<Self> {
         let Some(EndReason::NotAccepted { agencies }) = &status.end_reason else { return None };
-        Some(Self::new(agencies, "it did not answer in time, or no data steward there has reviewed the query"))
+        Some(Self::new(
+            agencies,
+            "it did not answer in time, or no data steward there has reviewed the query",
+        ))
     }
 
     fn new(agencies: &[String], why: &str) -> Self {
@@ -54,15 +57,15 @@ impl Missing {
 
 /// The progress lines reported so far, so that none is repeated.
 #[derive(Debug, Default)]
-pub struct Words(BTreeSet<String>);
+pub struct ProgressMessages(BTreeSet<String>);
 
-impl Words {
+impl ProgressMessages {
     /// Returns the lines that have not been reported yet, after a wait of `since`.
     pub fn new_lines(&mut self, status: &JobStatus, since: Duration) -> Vec<String> {
-        let mut lines = people(status);
+        let mut lines = describe_deferrals(status);
         // Deferrals already explain the wait.
-        if since >= USUAL && lines.is_empty() {
-            lines.extend(others(status));
+        if since >= QUIET_PERIOD && lines.is_empty() {
+            lines.extend(describe_other_wait(status));
         }
         lines.retain(|line| self.0.insert(line.clone()));
         lines
@@ -70,8 +73,8 @@ impl Words {
 }
 
 /// Describes each agency that defers the query, for example for an approval or its operating hours.
-fn people(status: &JobStatus) -> Vec<String> {
-    let words = |AgencyRefusal { agency, reason: why }: &AgencyRefusal| match why.cause() {
+fn describe_deferrals(status: &JobStatus) -> Vec<String> {
+    let describe = |AgencyRefusal { agency, reason: why }: &AgencyRefusal| match why.cause() {
         Some(RefusalCode::NotApproved) => {
             format!("{agency} waits for a person: a data steward there must review the query")
         }
@@ -80,11 +83,11 @@ fn people(status: &JobStatus) -> Vec<String> {
         }
         _ => format!("{agency} waits: {why}"),
     };
-    status.deferrals.iter().map(words).collect()
+    status.deferrals.iter().map(describe).collect()
 }
 
 /// Describes any other cause of the wait.
-fn others(status: &JobStatus) -> Option<String> {
+fn describe_other_wait(status: &JobStatus) -> Option<String> {
     if status.state == JobState::Waiting {
         let reason = Some(status.reason.as_str()).filter(|reason| !reason.is_empty());
         return Some(format!("waiting: {}", reason.unwrap_or("its turn comes")));

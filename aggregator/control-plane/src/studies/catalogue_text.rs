@@ -1,34 +1,34 @@
 //! Formats catalogue entries for the terminal and the portal.
 
-use tributary_job::catalogue::{DatasetCard, Facts, card_digest};
+use tributary_job::catalogue::{DatasetCard, RegistrationFacts, card_digest};
 use tributary_render::{Section, Table};
 use tributary_secagg::VerifyingKey;
-pub use tributary_value::number::thousands;
+pub use tributary_value::number::format_thousands;
 
 use crate::catalogue::{Entry, limits, search};
-use crate::studies::{AgencyStanding, Standing, StudyStatus};
+use crate::studies::{AgencyDecision, ApprovalState, StudyStatus};
 
 /// Maximum number of columns listed under a dataset.
-const COLUMNS: usize = 6;
+const MAX_COLUMNS: usize = 6;
 
 /// Maximum number of titles listed for a dataset that agencies title differently.
-const TITLES: usize = 4;
+const MAX_TITLES: usize = 4;
 
 /// Maximum number of studies listed under a dataset.
-const STUDIES: usize = 3;
+const MAX_STUDIES: usize = 3;
 
 /// The permissions under which agencies require no study.
-const OPEN: [&str; 2] = ["NRES", "GRU"];
+const OPEN_PERMISSIONS: [&str; 2] = ["NRES", "GRU"];
 
 /// Formats search results: each dataset once, with its agencies, the columns that have one of the words, and the
 /// reader's own studies of it.
 pub fn list(entries: &[Entry], words: &str, own: &[StudyStatus]) -> Vec<Section> {
-    let by_name = grouped(entries.iter().map(|entry| (entry.report.dataset.as_str(), entry)));
+    let by_name = group_by_key(entries.iter().map(|entry| (entry.report.dataset.as_str(), entry)));
     by_name.into_iter().map(|(name, entries)| dataset(name, &entries, words, own)).collect()
 }
 
 /// Returns the advice for a search without results.
-pub fn nothing(words: &str) -> &'static str {
+pub fn no_results_message(words: &str) -> &'static str {
     match words.trim().is_empty() {
         true => {
             "No agency offers a dataset yet. Each registers its own (`agency-node dataset add`), and they appear \
@@ -42,33 +42,33 @@ pub fn nothing(words: &str) -> &'static str {
 
 /// Describes the user's access to a dataset, given their open studies. Returns `None` if they have no study and need
 /// none.
-pub fn access(entry: &Entry, own: &[StudyStatus]) -> Option<String> {
-    if let Some((study, one)) = standing(entry, own) {
-        return Some(format!("study {}: {}", study.short(), one.words()));
+pub fn describe_access(entry: &Entry, own: &[StudyStatus]) -> Option<String> {
+    if let Some((study, one)) = best_study(entry, own) {
+        return Some(format!("study {}: {}", study.short_hash(), one.describe()));
     }
     let ask = "no study yet: `aggregator access request` asks for access under these terms";
     needs_study(entry).then(|| ask.to_owned())
 }
 
 /// Returns the user's most relevant study of a dataset, with the agency's decision.
-pub fn standing<'a>(
+pub fn best_study<'a>(
     entry: &Entry,
     own: &'a [StudyStatus],
-) -> Option<(&'a StudyStatus, &'a AgencyStanding)> {
+) -> Option<(&'a StudyStatus, &'a AgencyDecision)> {
     let (agency, dataset) = (entry.report.agency.as_str(), entry.report.dataset.as_str());
     let about = own.iter().filter(|study| study.study.dataset == dataset);
-    let stands = about
+    let decisions = about
         .filter_map(|study| Some((study, study.agencies.iter().find(|one| one.agency == agency)?)));
-    let mut stands: Vec<_> = stands.collect();
+    let mut decisions: Vec<_> = decisions.collect();
     // One approval is enough; without any the newest study counts.
-    stands.sort_by_key(|(_, one)| one.standing != Standing::Approved);
-    stands.into_iter().next()
+    decisions.sort_by_key(|(_, one)| one.standing != ApprovalState::Approved);
+    decisions.into_iter().next()
 }
 
 /// Whether jobs about a dataset have to name a study, by the terms on its card.
 pub fn needs_study(entry: &Entry) -> bool {
     entry.card.as_ref().is_some_and(|DatasetCard { terms, .. }| {
-        !(terms.modifiers.is_empty() && OPEN.contains(&terms.permission.as_str()))
+        !(terms.modifiers.is_empty() && OPEN_PERMISSIONS.contains(&terms.permission.as_str()))
     })
 }
 
@@ -85,9 +85,9 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
             .filter_map(|entry| Some((entry.report.agency.as_str(), entry.card.as_ref()?)))
     };
     // Titles and terms can differ between agencies.
-    let titles = grouped(cards().map(|(agency, card)| (card.title.clone(), agency)));
-    let terms = grouped(cards().map(|(agency, card)| (card.terms.words(), agency)));
-    let whose =
+    let titles = group_by_key(cards().map(|(agency, card)| (card.title.clone(), agency)));
+    let terms = group_by_key(cards().map(|(agency, card)| (card.terms.describe(), agency)));
+    let with_agencies =
         |(text, agencies): &(String, Vec<&str>)| format!("{text} ({})", agencies.join(", "));
     let title = match &titles[..] {
         [] => ": no card".to_owned(),
@@ -97,52 +97,55 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
     let names: Vec<&str> = entries.iter().map(|entry| entry.report.agency.as_str()).collect();
     let mut facts = vec![("agencies", names.join(", "))];
     if titles.len() > 1 {
-        facts.extend(titles.iter().take(TITLES).map(|title| ("title", whose(title))));
+        facts.extend(titles.iter().take(MAX_TITLES).map(|title| ("title", with_agencies(title))));
     }
-    if titles.len() > TITLES {
-        facts.push(("", format!("and {} other titles", titles.len() - TITLES)));
+    if titles.len() > MAX_TITLES {
+        facts.push(("", format!("and {} other titles", titles.len() - MAX_TITLES)));
     }
-    facts.extend(terms.iter().map(|terms| ("terms", whose(terms))));
+    facts.extend(terms.iter().map(|terms| ("terms", with_agencies(terms))));
     let published = || entries.iter().filter_map(|e| Some((e.report.agency.as_str(), e.limits()?)));
-    let summaries = grouped(published().map(|(agency, own)| (limits::summary(&own), agency)));
-    let left =
-        grouped(published().filter_map(|(agency, own)| Some((limits::remaining(&own)?, agency))));
+    let summaries = group_by_key(published().map(|(agency, own)| (limits::summary(&own), agency)));
+    let left = group_by_key(
+        published().filter_map(|(agency, own)| Some((limits::remaining(&own)?, agency))),
+    );
     for (label, groups) in [("limits", summaries), ("remaining", left)] {
-        facts.extend(groups.iter().take(TITLES).map(|group| (label, whose(group))));
-        if groups.len() > TITLES {
-            facts.push(("", format!("and {} others", groups.len() - TITLES)));
+        facts.extend(groups.iter().take(MAX_TITLES).map(|group| (label, with_agencies(group))));
+        if groups.len() > MAX_TITLES {
+            facts.push(("", format!("and {} others", groups.len() - MAX_TITLES)));
         }
     }
     let mut columns: Vec<String> = Vec::new();
-    for (name, column) in cards().flat_map(|(_, card)| search::columns(card, words)) {
+    for (name, column) in cards().flat_map(|(_, card)| search::matching_columns(card, words)) {
         let range = column.range();
         let shown = if range.is_empty() { name.to_owned() } else { format!("{name} ({range})") };
         if !columns.contains(&shown) {
             columns.push(shown);
         }
     }
-    if columns.len() > COLUMNS {
-        let more = columns.len() - COLUMNS;
-        columns.truncate(COLUMNS);
+    if columns.len() > MAX_COLUMNS {
+        let more = columns.len() - MAX_COLUMNS;
+        columns.truncate(MAX_COLUMNS);
         columns.push(format!("and {more} more"));
     }
     facts.push(("columns", columns.join(", ")));
-    for study in own.iter().filter(|study| study.study.dataset == name).take(STUDIES) {
-        facts.push(("you", format!("study {}: {}", study.short(), study.in_short())));
+    for study in own.iter().filter(|study| study.study.dataset == name).take(MAX_STUDIES) {
+        facts.push(("you", format!("study {}: {}", study.short_hash(), study.summary())));
     }
-    let subject = format!("{name}  {agencies}, {} records{title}", thousands(records));
-    Section::new("Dataset").about(&subject).facts(facts)
+    let subject = format!("{name}  {agencies}, {} records{title}", format_thousands(records));
+    Section::new("Dataset").with_subject(&subject).facts(facts)
 }
 
 /// Builds the full description of one dataset.
 pub fn card(entry: &Entry) -> Section {
     let (section, name) = (Section::new("Description"), entry.name());
-    let records = thousands(entry.report.declared_records);
+    let records = format_thousands(entry.report.declared_records);
     let published = entry.limits().map(|own| limits::in_words(&own)).unwrap_or_default();
     let Some(card) = &entry.card else {
         let forged = "The dataset card is not valid and is not shown.";
         return section
-            .about(&format!("{name}: {records} records declared; the agency has published no card"))
+            .with_subject(&format!(
+                "{name}: {records} records declared; the agency has published no card"
+            ))
             .facts(published)
             .warn(entry.is_forged().then_some(forged));
     };
@@ -150,20 +153,20 @@ pub fn card(entry: &Entry) -> Section {
     let hash = hex::encode(card_digest(text).0);
     let hash = hash.get(..12).unwrap_or_default();
     let key = VerifyingKey(entry.report.signing_key).fingerprint();
-    let Facts { unit, version, date, .. } = &card.facts;
-    let mut facts = card.in_words();
+    let RegistrationFacts { unit, version, date, .. } = &card.facts;
+    let mut facts = card.display_fields();
     facts.insert(1, ("records", format!("{records} declared; the budget protects each {unit}")));
     facts.push(("card", format!("{hash}, version {version} of {date}, signed with {key}")));
     let columns = card.columns.iter();
     let columns =
         columns.map(|(name, column)| [name.clone(), column.range(), column.about.clone()]);
-    let table = Table::of_words("Columns of the dataset", ["column", "range", "about"]);
+    let table = Table::new_text("Columns of the dataset", ["column", "range", "about"]);
     facts.extend(published);
-    section.about(&format!("{name}: {}", card.title)).facts(facts).table(table.rows(columns))
+    section.with_subject(&format!("{name}: {}", card.title)).facts(facts).table(table.rows(columns))
 }
 
 /// Groups values by key, in the order in which the keys first appear.
-pub fn grouped<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+pub fn group_by_key<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
     let mut groups: Vec<(K, Vec<V>)> = Vec::new();
     for (key, value) in pairs {
         match groups.iter_mut().find(|(known, _)| *known == key) {

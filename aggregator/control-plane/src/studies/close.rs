@@ -2,8 +2,8 @@
 
 use tributary_store::{JobState, Store};
 
-use super::{StudyStatus, may_use_all, status};
-use crate::audit::{Act, Actor};
+use super::{StudyStatus, is_operator, status};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::unix_now;
 use crate::view::View;
@@ -18,15 +18,15 @@ pub async fn close(
     submitter: &str,
     actor: &Actor,
 ) -> Result<(StudyStatus, Vec<String>), OperationError> {
-    let view = &View::of_submitter(store, submitter);
+    let view = &View::for_submitter(store, submitter);
     let study = status(view, hash).await?;
-    let short = study.short();
-    if study.submitter != submitter && !may_use_all(submitter) {
+    let short = study.short_hash();
+    if study.submitter != submitter && !is_operator(submitter) {
         let problem = format!("study {short} belongs to {}, who can close it", study.submitter);
         return Err(OperationError::Refused(problem));
     }
     if study.is_over {
-        let problem = format!("study {short} has already ended: {}", study.in_short());
+        let problem = format!("study {short} has already ended: {}", study.summary());
         return Err(OperationError::Refused(problem));
     }
     let mut bytes = [0; 32];
@@ -34,7 +34,7 @@ pub async fn close(
         .map_err(|_| OperationError::Invalid(format!("not a study hash: {}", study.hash)))?;
     if store.close_study(&bytes, unix_now()).await? {
         tracing::info!(study = %study.hash, %submitter, "a study is closed");
-        actor.note(store, Act::AccessClosed { study: study.hash.clone() }).await?;
+        actor.log_event(store, AuditEvent::AccessClosed { study: study.hash.clone() }).await?;
     }
     let mut notes = Vec::new();
     let open = open_jobs(view, &study.hash).await?;
@@ -49,10 +49,10 @@ pub async fn close(
 
 /// Jobs of a study that wait or run.
 async fn open_jobs(view: &View, hash: &str) -> Result<Vec<String>, OperationError> {
-    let mut open = view.jobs_with(hash).await?;
+    let mut open = view.jobs_containing(hash).await?;
     open.retain(|job| {
-        let goes_on = matches!(job.state, JobState::Waiting | JobState::Training);
-        goes_on && job.spec().is_ok_and(|spec| spec.study.as_deref() == Some(hash))
+        let is_open = matches!(job.state, JobState::Waiting | JobState::Training);
+        is_open && job.spec().is_ok_and(|spec| spec.study.as_deref() == Some(hash))
     });
     Ok(open.iter().map(|job| job.id.clone()).collect())
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{DatasetCard, Fit, Unshown, fit};
+use tributary_job::catalogue::{DatasetCard, Fit, UnpublishedColumns, fit};
 use tributary_job::{JobSpec, Operation};
 use tributary_store::Store;
 
-use super::catalogue_text::grouped;
-use super::{Standing, StudyStatus, asks, holders, may_use_all, status};
+use super::catalogue_text::group_by_key;
+use super::{ApprovalState, StudyStatus, addresses_agency, holders, is_operator, status};
 use crate::error::OperationError;
 use crate::view::View;
 
@@ -25,9 +25,9 @@ pub async fn check_job(
     submitter: &str,
 ) -> Result<Vec<String>, OperationError> {
     let Some(hash) = &spec.study else { return Ok(Vec::new()) };
-    let view = &View::of_submitter(store, submitter);
+    let view = &View::for_submitter(store, submitter);
     let status = status(view, hash).await?;
-    let (short, study) = (status.short(), &status.study);
+    let (short, study) = (status.short_hash(), &status.study);
     let mut problems = Vec::new();
     if let Some(day) = &status.ended_on {
         let problem = match status.is_closed() {
@@ -46,7 +46,7 @@ pub async fn check_job(
             study.until
         )));
     }
-    if status.submitter != submitter && !may_use_all(submitter) {
+    if status.submitter != submitter && !is_operator(submitter) {
         problems.push(OperationError::Refused(format!(
             "study {short} belongs to {}: ask for access yourself (`aggregator access request`)",
             status.submitter
@@ -84,9 +84,9 @@ pub async fn check_job(
     if let Some(only) = problems.pop() {
         return Err(only);
     }
-    let missing = spec.agencies.iter().filter(|agency| status.lacks(agency).is_some());
+    let missing = spec.agencies.iter().filter(|agency| status.exclusion_reason(agency).is_some());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
-    let mut notes = about_columns(view, spec, &status).await?;
+    let mut notes = uncovered_column_notes(view, spec, &status).await?;
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
         let why = "the documents of its model name the agencies (`name_agencies`)";
         notes.push(format!("note: {why}: the job waits for a data steward at each of them"));
@@ -115,7 +115,7 @@ async fn refusals(
         ))
     });
     let line = |(why, agencies): (String, Vec<&str>)| format!("at {}: {why}", agencies.join(", "));
-    Ok(grouped(reasons).into_iter().map(line).collect())
+    Ok(group_by_key(reasons).into_iter().map(line).collect())
 }
 
 /// Why an agency with this card refuses every job of a study; `None` if it has approved the study or may yet do so.
@@ -124,33 +124,33 @@ pub fn refusal_at(
     agency: &str,
     card: Option<&DatasetCard>,
 ) -> Option<String> {
-    let short = status.short();
-    if !asks(&status.study, agency) {
+    let short = status.short_hash();
+    if !addresses_agency(&status.study, agency) {
         return Some(format!("study {short} does not name the agency"));
     }
     if let Some(Fit::Excluded(codes)) = card.map(|card| fit(&card.terms, &status.study)) {
         return Some(format!("the dataset's terms exclude study {short}: {}", codes.join("; ")));
     }
     let answer = status.agencies.iter().find(|one| one.agency == agency)?;
-    matches!(answer.standing, Standing::Refused | Standing::Terms)
-        .then(|| format!("study {short} is {}", answer.words()))
+    matches!(answer.standing, ApprovalState::Refused | ApprovalState::Terms)
+        .then(|| format!("study {short} is {}", answer.describe()))
 }
 
 /// Returns notes on columns that the study's approval does not cover, for which data stewards must approve the job
 /// itself.
-async fn about_columns(
+async fn uncovered_column_notes(
     view: &View,
     spec: &JobSpec,
     status: &StudyStatus,
 ) -> Result<Vec<String>, OperationError> {
-    let (short, study) = (status.short(), &status.study);
+    let (short, study) = (status.short_hash(), &status.study);
     // Each agency's policy, not the study, governs the person column.
     let persons = spec.person_column().map(String::as_str);
-    let beside = study.columns_beside(spec, persons);
-    if !beside.is_empty() {
+    let uncovered = study.uncovered_columns(spec, persons);
+    if !uncovered.is_empty() {
         return Ok(vec![format!(
             "note: the job reads {}, which study {short} does not name: it waits for a data steward at each agency",
-            beside.join(", ")
+            uncovered.join(", ")
         )]);
     }
     let mut by_columns: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -159,7 +159,8 @@ async fn about_columns(
         if !spec.agencies.iter().any(|named| named == agency) {
             continue;
         }
-        let Unshown { mut hidden, not_on_card } = Unshown::of(spec, entry.card.as_ref(), persons);
+        let UnpublishedColumns { mut hidden, not_on_card } =
+            UnpublishedColumns::from_job(spec, entry.card.as_ref(), persons);
         if study.columns.is_empty() {
             hidden.extend(not_on_card);
         }

@@ -7,28 +7,28 @@
 pub mod catalogue_text;
 mod close;
 mod job;
-mod joined;
+mod project_agencies;
 pub mod proposal;
+mod quota;
 mod results;
-mod room;
 mod status;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::catalogue::{Fit, Study, Unshown, fit, study_digest};
+use tributary_job::catalogue::{Fit, Study, UnpublishedColumns, fit, study_digest};
 use tributary_secagg::Digest;
 use tributary_settings::nearest::nearest;
 use tributary_store::{Store, StoreError, StoredStudy};
 use tributary_transport::{Member, Role};
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;
-use tributary_wire::control::Wanted;
+use tributary_wire::control::CatalogueSearch;
 use tributary_wire::limits::MAX_STUDY_BYTES;
 
-use self::joined::Joined;
-use crate::audit::{Act, Actor};
+use self::project_agencies::ProjectAgencies;
+use crate::audit::{Actor, AuditEvent};
 use crate::catalogue::{self, Entry};
 use crate::error::{OperationError, invalid};
 use crate::unix_now;
@@ -37,22 +37,22 @@ use crate::view::{HiddenDatasets, LOCAL, View};
 pub use close::close;
 pub use job::{check_job, refusal_at};
 pub use results::check_results;
-pub use status::{AgencyStanding, Standing, StudyStatus};
-pub use status::{OUTDATED, SHORT};
+pub use status::{AgencyDecision, ApprovalState, StudyStatus};
+pub use status::{OUTDATED, SHORT_HASH_DIGITS};
 
 /// Minimum length of a study's hash prefix.
-const FEWEST_DIGITS: usize = 4;
+const MIN_HASH_DIGITS: usize = 4;
 
 /// Half a year, seconds.
 const HALF_A_YEAR: i64 = 182 * 24 * 3600;
 
 /// A submitted study.
 #[derive(Debug)]
-pub struct Requested {
+pub struct SubmittedStudy {
     /// The hash that identifies the study.
     pub hash: Digest,
     /// Notes for the requester on the recipients, disconnected agencies, and terms that exclude the study.
-    pub notes: Vec<String>,
+    pub submission_notes: Vec<String>,
 }
 
 /// Stores a study that has passed the checks of its project, for the agencies that it concerns. `at` is in Unix seconds.
@@ -62,7 +62,7 @@ pub(crate) async fn add(
     submitter: &str,
     at: i64,
     actor: &Actor,
-) -> Result<Requested, OperationError> {
+) -> Result<SubmittedStudy, OperationError> {
     let store = view.store();
     let text = study.to_canonical().map_err(invalid)?;
     if text.len() > MAX_STUDY_BYTES {
@@ -72,25 +72,25 @@ pub(crate) async fn add(
         );
         return Err(OperationError::Invalid(problem));
     }
-    if !may_use_all(submitter) {
-        room::check(store, submitter, at).await?;
+    if !is_operator(submitter) {
+        quota::check(store, submitter, at).await?;
     }
-    let joined = Joined::of(store, std::slice::from_ref(&study)).await?;
-    let notes = notes(&study, &concerned(view, &study).await?, &joined);
+    let joined = ProjectAgencies::load(store, std::slice::from_ref(&study)).await?;
+    let notes = submission_notes(&study, &require_holders(view, &study).await?, &joined);
     let hash = study_digest(text.as_bytes());
     let by = submitter.to_owned();
     let stored = StoredStudy { hash: hash.0, text, submitter: by, at, ended_at: None };
     let is_new = store.put_study(&stored).await?;
     if !is_new {
-        check_same(store, &stored).await?;
+        check_resubmission(store, &stored).await?;
     }
     if is_new {
         tracing::info!(study = %hash, %submitter, "access requested");
-        let act = Act::AccessRequested { study: hash.to_string(), dataset: study.dataset };
-        actor.note(store, act).await?;
-        room::make(store, submitter).await?;
+        let event = AuditEvent::AccessRequested { study: hash.to_string(), dataset: study.dataset };
+        actor.log_event(store, event).await?;
+        quota::prune_closed(store, submitter).await?;
     }
-    Ok(Requested { hash, notes })
+    Ok(SubmittedStudy { hash, submission_notes: notes })
 }
 
 /// Returns all visible studies, newest first, with the agencies' decisions.
@@ -109,9 +109,9 @@ pub(crate) async fn statuses(
     // Skip studies that this version cannot parse.
     let read = |stored: StoredStudy| Some((Study::from_canonical(&stored.text).ok()?, stored));
     let (studies, stored): (Vec<_>, Vec<_>) = studies.into_iter().filter_map(read).unzip();
-    let (moment, mut all) = (Moment::now(view, &studies).await?, Vec::new());
+    let (snapshot, mut all) = (AgencySnapshot::load(view, &studies).await?, Vec::new());
     for (study, stored) in studies.into_iter().zip(stored) {
-        all.push(moment.status(view.store(), study, stored).await?);
+        all.push(snapshot.status(view.store(), study, stored).await?);
     }
     Ok(all)
 }
@@ -128,23 +128,23 @@ pub async fn status(view: &View, hash: &str) -> Result<StudyStatus, OperationErr
 /// Returns the stored study with this hash prefix.
 ///
 /// # Errors
-/// As [`named`].
+/// As [`find_by_prefix`].
 pub async fn resolve(view: &View, hash: &str) -> Result<StoredStudy, OperationError> {
-    named(view.studies().await?, hash, |study| hex::encode(study.hash))
+    find_by_prefix(view.studies().await?, hash, |study| hex::encode(study.hash))
 }
 
 /// Selects the only item of `all` with this hash prefix.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for none of them, [`OperationError::Invalid`] for several or for too few digits.
-pub fn named<T>(
+pub fn find_by_prefix<T>(
     all: Vec<T>,
     hash: &str,
     hash_of: impl Fn(&T) -> String,
 ) -> Result<T, OperationError> {
     let wanted = hash.trim().to_ascii_lowercase();
-    if wanted.len() < FEWEST_DIGITS {
-        let problem = format!("a study is named by at least {FEWEST_DIGITS} digits of its hash");
+    if wanted.len() < MIN_HASH_DIGITS {
+        let problem = format!("a study is named by at least {MIN_HASH_DIGITS} digits of its hash");
         return Err(OperationError::Invalid(problem));
     }
     let mut found = all.into_iter().filter(|one| hash_of(one).starts_with(&wanted));
@@ -159,44 +159,42 @@ pub fn named<T>(
 }
 
 /// Returns a study's default end date, half a year from now.
-pub fn usual_end() -> String {
-    utc_day(unix_now() + HALF_A_YEAR)
+pub fn default_end_date() -> String {
+    format_utc_date(unix_now() + HALF_A_YEAR)
 }
 
 /// Whether a study's last day is over.
 pub fn is_over(study: &Study, at: i64) -> bool {
     // ISO dates sort correctly as strings.
-    study.until < utc_day(at)
+    study.until < format_utc_date(at)
 }
 
 /// Whether the submitter is an operator, who may use any study and has no quota.
-fn may_use_all(submitter: &str) -> bool {
+fn is_operator(submitter: &str) -> bool {
     submitter == LOCAL
         || matches!(submitter.parse::<Member>(), Ok(Member::Person(Role::Operator, _)))
 }
 
 /// Checks that an identical stored study belongs to the same requester and is still open.
-async fn check_same(store: &Store, again: &StoredStudy) -> Result<(), OperationError> {
+async fn check_resubmission(store: &Store, again: &StoredStudy) -> Result<(), OperationError> {
     let all = store.studies().await?;
     let problem = match all.iter().find(|known| known.hash == again.hash) {
         Some(known) if known.submitter == again.submitter => match known.ended_at {
             None => return Ok(()),
-            Some(_) => {
-                "you closed an identical study today: change something, such as its title"
-                    .to_owned()
-            }
+            Some(_) => "you closed an identical study today: change something, such as its title"
+                .to_owned(),
         },
         Some(known) => format!(
             "{} requested an identical study today, and that study has ended: change the title or purpose",
             known.submitter
         ),
-        None => StoreError::Gone(again.submitter.clone()).to_string(),
+        None => StoreError::MemberRevoked(again.submitter.clone()).to_string(),
     };
     Err(OperationError::Refused(problem))
 }
 
 /// Returns the catalogue entries that a study addresses, by agency. Fails if there are none.
-async fn concerned(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
+async fn require_holders(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
     let entries = holders(view, study).await?;
     if !entries.is_empty() {
         return Ok(entries);
@@ -226,27 +224,29 @@ async fn concerned(view: &View, study: &Study) -> Result<Vec<Entry>, OperationEr
 /// Returns the catalogue entries that a study addresses, by agency. The list may be empty.
 async fn holders(view: &View, study: &Study) -> Result<Vec<Entry>, OperationError> {
     let dataset = study.dataset.as_str();
-    let mut entries = catalogue::find(view, &Wanted::Words(Text::clipped(dataset))).await?;
+    let mut entries =
+        catalogue::find(view, &CatalogueSearch::Words(Text::clipped(dataset))).await?;
     entries.retain(|entry| {
-        entry.report.dataset.as_str() == dataset && asks(study, entry.report.agency.as_str())
+        entry.report.dataset.as_str() == dataset
+            && addresses_agency(study, entry.report.agency.as_str())
     });
     entries.sort_by(|a, b| a.report.agency.cmp(&b.report.agency));
     Ok(entries)
 }
 
 /// Whether a study is for an agency, if that has the dataset.
-fn asks(study: &Study, agency: &str) -> bool {
+fn addresses_agency(study: &Study, agency: &str) -> bool {
     study.agencies.is_empty() || study.agencies.iter().any(|named| named == agency)
 }
 
 /// Builds the requester's notes on the recipients, disconnected agencies, hidden columns, and terms that exclude the
 /// study.
-fn notes(study: &Study, entries: &[Entry], joined: &Joined) -> Vec<String> {
+fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) -> Vec<String> {
     let has = |name: &str| entries.iter().any(|entry| entry.report.agency.as_str() == name);
     let (held, asked): (Vec<&Entry>, Vec<&Entry>) =
-        entries.iter().partition(|entry| joined.holds(study, entry.report.agency.as_str()));
+        entries.iter().partition(|entry| joined.withholds(study, entry.report.agency.as_str()));
     let held: Vec<&str> = held.iter().map(|entry| entry.report.agency.as_str()).collect();
-    let of = |away: bool| {
+    let names_by_presence = |away: bool| {
         let some = asked.iter().filter(|entry| entry.report.away == away);
         some.map(|entry| entry.report.agency.as_str()).collect::<Vec<_>>()
     };
@@ -254,8 +254,8 @@ fn notes(study: &Study, entries: &[Entry], joined: &Joined) -> Vec<String> {
         study.agencies.iter().map(String::as_str).filter(|name| !has(name)).collect();
     let mut notes = Vec::new();
     for (what, agencies) in [
-        ("it goes to", of(false)),
-        ("it goes to these when they are connected:", of(true)),
+        ("it goes to", names_by_presence(false)),
+        ("it goes to these when they are connected:", names_by_presence(true)),
         ("it goes to these when they have joined its project:", held),
         ("these have no such dataset:", without),
     ] {
@@ -273,7 +273,7 @@ fn notes(study: &Study, entries: &[Entry], joined: &Joined) -> Vec<String> {
     }
     let mut hidden: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for entry in entries {
-        let columns = Unshown::of_study(study, entry.card.as_ref()).hidden;
+        let columns = UnpublishedColumns::from_study(study, entry.card.as_ref()).hidden;
         if !columns.is_empty() {
             hidden.entry(columns.join(", ")).or_default().push(entry.report.agency.as_str());
         }
@@ -290,7 +290,7 @@ fn notes(study: &Study, entries: &[Entry], joined: &Joined) -> Vec<String> {
 }
 
 /// A snapshot of the agencies' datasets and connections, from which statuses are derived.
-struct Moment {
+struct AgencySnapshot {
     at: i64,
     /// Agencies by the datasets that they have.
     offered: BTreeMap<String, BTreeSet<String>>,
@@ -298,11 +298,11 @@ struct Moment {
     revoked: BTreeSet<String>,
     /// Hidden datasets, whose agencies' decisions are hidden too.
     hidden: HiddenDatasets,
-    joined: Joined,
+    joined: ProjectAgencies,
 }
 
-impl Moment {
-    async fn now(view: &View, studies: &[Study]) -> Result<Self, StoreError> {
+impl AgencySnapshot {
+    async fn load(view: &View, studies: &[Study]) -> Result<Self, StoreError> {
         let store = view.store();
         let mut offered: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for offer in view.offered().await? {
@@ -318,7 +318,7 @@ impl Moment {
             connected: connected.map(|connected| connected.agency).collect(),
             revoked: revoked.map(|agency| agency.name).collect(),
             hidden,
-            joined: Joined::of(store, studies).await?,
+            joined: ProjectAgencies::load(store, studies).await?,
         })
     }
 
@@ -329,38 +329,44 @@ impl Moment {
         stored: StoredStudy,
     ) -> Result<StudyStatus, StoreError> {
         let mut answers = store.answers(&stored.hash).await?;
-        answers.retain(|answer| !self.hidden.has(&answer.agency, &study.dataset));
+        answers.retain(|answer| !self.hidden.contains(&answer.agency, &study.dataset));
         let offered = self.offered.get(&study.dataset);
         let has = |agency: &str| offered.is_some_and(|agencies| agencies.contains(agency));
-        let concerned = offered.into_iter().flatten().filter(|agency| asks(&study, agency));
+        let concerned =
+            offered.into_iter().flatten().filter(|agency| addresses_agency(&study, agency));
         let answered = answers.iter().map(|answer| &answer.agency);
         let names: BTreeSet<&String> = concerned.chain(&study.agencies).chain(answered).collect();
         let names = names.into_iter().filter(|name| !self.revoked.contains(*name));
         let standing = |agency: &String| {
             let answer = answers.iter().find(|answer| answer.agency == *agency);
-            let known = answer.and_then(|answer| Some((answer, Standing::of(&answer.answer)?)));
+            let known = answer
+                .and_then(|answer| Some((answer, ApprovalState::from_answer(&answer.answer)?)));
             let (standing, until) = match known {
-                Some((answer, Standing::Approved)) if answer.until <= self.at => {
-                    (Standing::Ended, Some(answer.until))
+                Some((answer, ApprovalState::Approved)) if answer.until <= self.at => {
+                    (ApprovalState::Ended, Some(answer.until))
                 }
                 // It has withdrawn the dataset, or offers it no more: no job can run there.
-                Some((_, Standing::Approved)) if !has(agency) => (Standing::UnknownDataset, None),
-                Some((answer, Standing::Approved)) => (Standing::Approved, Some(answer.until)),
+                Some((_, ApprovalState::Approved)) if !has(agency) => {
+                    (ApprovalState::UnknownDataset, None)
+                }
+                Some((answer, ApprovalState::Approved)) => {
+                    (ApprovalState::Approved, Some(answer.until))
+                }
                 Some((_, standing)) => (standing, None),
-                None if !has(agency) => (Standing::UnknownDataset, None),
-                None if self.joined.holds(&study, agency) => (Standing::NotJoined, None),
-                None if self.connected.contains(agency) => (Standing::Unanswered, None),
-                None => (Standing::Away, None),
+                None if !has(agency) => (ApprovalState::UnknownDataset, None),
+                None if self.joined.withholds(&study, agency) => (ApprovalState::NotJoined, None),
+                None if self.connected.contains(agency) => (ApprovalState::Unanswered, None),
+                None => (ApprovalState::Away, None),
             };
             let since = known.map(|(answer, _)| answer.at);
             let message = known.map(|(answer, _)| answer.message.clone());
             let message = message.filter(|message| !message.is_empty());
-            AgencyStanding { agency: agency.clone(), standing, until, since, message }
+            AgencyDecision { agency: agency.clone(), standing, until, since, message }
         };
         let agencies = names.map(standing).collect();
         let is_over = is_over(&study, self.at) || stored.ended_at.is_some();
         let (hash, submitter) = (hex::encode(stored.hash), stored.submitter);
-        let ended_on = stored.ended_at.map(utc_day);
+        let ended_on = stored.ended_at.map(format_utc_date);
         Ok(StudyStatus { hash, study, submitter, is_over, ended_on, agencies })
     }
 }

@@ -1,10 +1,10 @@
 //! What the study form proposes for a dataset, and whether its terms exclude a study everywhere.
 
 use tributary_job::Operation;
-use tributary_job::catalogue::{Asked, Fit, Study, fit};
-use tributary_value::calendar::{DAY, utc_day};
+use tributary_job::catalogue::{Fit, Study, StudyRequester, fit};
+use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 
-use super::{asks, usual_end};
+use super::{addresses_agency, default_end_date};
 use crate::catalogue::Entry;
 use crate::unix_now;
 
@@ -36,17 +36,20 @@ pub fn propose(entries: &[Entry]) -> Proposal {
     let research = KINDS.map(str::to_owned).into_iter().chain(diseases).find(is_permitted);
     let months = terms().flat_map(|terms| &terms.modifiers);
     let months = months.filter_map(|code| code.strip_prefix("TS:")?.parse::<i64>().ok());
-    let ends = months.map(|months| utc_day(unix_now() + months * MONTH_DAYS * DAY));
+    let ends =
+        months.map(|months| format_utc_date(unix_now() + months * MONTH_DAYS * SECONDS_PER_DAY));
     Proposal {
         research: research.filter(|_| terms().next().is_some()),
-        until: ends.fold(usual_end(), Ord::min),
+        until: ends.fold(default_end_date(), Ord::min),
     }
 }
 
 /// The terms that exclude a study, if they do so at every agency that it would go to.
 pub fn excluded_everywhere(study: &Study, entries: &[Entry]) -> Option<String> {
     let mut reasons = Vec::new();
-    for entry in entries.iter().filter(|entry| asks(study, entry.report.agency.as_str())) {
+    for entry in
+        entries.iter().filter(|entry| addresses_agency(study, entry.report.agency.as_str()))
+    {
         let Fit::Excluded(codes) = fit(&entry.card.as_ref()?.terms, study) else { return None };
         reasons.extend(codes);
     }
@@ -57,7 +60,7 @@ pub fn excluded_everywhere(study: &Study, entries: &[Entry]) -> Option<String> {
 
 /// A study that only its kind of research can exclude.
 fn probe(research: &str) -> Study {
-    let today = utc_day(unix_now());
+    let today = format_utc_date(unix_now());
     Study {
         title: String::new(),
         purpose: String::new(),
@@ -72,7 +75,7 @@ fn probe(research: &str) -> Study {
         until: today.clone(),
         project: None,
         charter: false,
-        asked: Asked { by: String::new(), on: today },
+        asked: StudyRequester { by: String::new(), on: today },
     }
 }
 
@@ -81,11 +84,11 @@ mod tests {
     use tributary_wire::control::CatalogueEntry;
 
     use super::*;
-    use crate::fixtures::catalogue::{CARD, written};
+    use crate::fixtures::catalogue::{CARD, parse_card};
 
     fn entry(permission: &str, modifier: &str) -> Entry {
         let card =
-            written(&CARD.replace("GRU", permission).replace("NCU", modifier), "nih", "flights");
+            parse_card(&CARD.replace("GRU", permission).replace("NCU", modifier), "nih", "flights");
         let report = CatalogueEntry {
             agency: "nih".parse().unwrap(),
             dataset: "flights".parse().unwrap(),
@@ -113,7 +116,9 @@ mod tests {
         let brief = [entry("GRU", "TS:1")];
         let study = Study { until: propose(&brief).until, ..probe("general") };
         assert_eq!(excluded_everywhere(&study, &brief), None);
-        assert!(excluded_everywhere(&Study { until: usual_end(), ..study }, &brief).is_some());
+        assert!(
+            excluded_everywhere(&Study { until: default_end_date(), ..study }, &brief).is_some()
+        );
         assert_eq!(
             excluded_everywhere(&probe("general"), &[entry("HMB", "NCU"), entry("GRU", "NCU")]),
             None

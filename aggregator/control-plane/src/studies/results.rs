@@ -24,7 +24,7 @@ pub async fn check_results(
         return Ok(());
     }
     let Some(study) = &job.spec()?.study else { return Ok(()) };
-    let study = resolve(&View::of(store, Some(member)), study).await?;
+    let study = resolve(&View::for_member(store, Some(member)), study).await?;
     if study.submitter == who {
         return Ok(());
     }

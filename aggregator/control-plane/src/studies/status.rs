@@ -8,14 +8,14 @@ use serde_json::Value;
 use tributary_job::Operation;
 use tributary_job::catalogue::{Study, study_digest};
 use tributary_render::{Section, Table};
-use tributary_store::access::former::member_of;
-use tributary_value::calendar::{utc, utc_day};
+use tributary_store::access::revoked_members::member_of;
+use tributary_value::calendar::{format_utc, format_utc_date};
 use tributary_wire::session::StudyAnswer;
 
-use crate::text::clean;
+use crate::text::sanitize_json;
 
 /// Digits of a study's hash that lists show: as many as agencies see in theirs.
-pub const SHORT: usize = 12;
+pub const SHORT_HASH_DIGITS: usize = 12;
 
 /// A study, as `access status --json` prints it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -32,16 +32,16 @@ pub struct StudyStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_on: Option<String>,
     /// The agencies that it concerns, by name.
-    pub agencies: Vec<AgencyStanding>,
+    pub agencies: Vec<AgencyDecision>,
 }
 
 /// An agency's decision on a study.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AgencyStanding {
+pub struct AgencyDecision {
     /// The agency.
     pub agency: String,
     /// Its newest answer, or why there is none.
-    pub standing: Standing,
+    pub standing: ApprovalState,
     /// Until when it has approved the study, Unix seconds.
     pub until: Option<i64>,
     /// The time of the answer, in Unix seconds; absent without an answer.
@@ -54,7 +54,7 @@ pub struct AgencyStanding {
 /// The approval state of a study at an agency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Standing {
+pub enum ApprovalState {
     /// The agency has not answered and is not connected.
     Away,
     /// The agency is connected but has not answered: it was just asked, or its software does not support studies.
@@ -80,9 +80,9 @@ pub enum Standing {
 /// The value that is stored instead of an answer if an agency's software cannot read the study.
 pub const OUTDATED: &str = "outdated";
 
-impl Standing {
+impl ApprovalState {
     /// Parses a stored answer. Returns `None` for an unknown value.
-    pub(super) fn of(word: &str) -> Option<Self> {
+    pub(super) fn from_answer(word: &str) -> Option<Self> {
         if word == OUTDATED {
             return Some(Self::Outdated);
         }
@@ -98,33 +98,35 @@ impl Standing {
     }
 }
 
-impl AgencyStanding {
+impl AgencyDecision {
     /// When the approval ends, for people; empty without one.
     pub(crate) fn until_text(&self) -> String {
-        self.until.map(end).unwrap_or_default()
+        self.until.map(format_expiry).unwrap_or_default()
     }
 
     /// Describes the decision, without the agency's name.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let until = || self.until_text();
         match self.standing {
-            Standing::Away => "not connected: it will be asked when it connects".to_owned(),
-            Standing::Unanswered => {
+            ApprovalState::Away => "not connected: it will be asked when it connects".to_owned(),
+            ApprovalState::Unanswered => {
                 "no answer yet; software without support for studies never answers".to_owned()
             }
-            Standing::Waits => "waits for a data steward there".to_owned(),
-            Standing::Approved => format!("approved until {}", until()),
-            Standing::Ended => format!("was approved until {}: a steward can renew it", until()),
-            Standing::Refused => match &self.message {
+            ApprovalState::Waits => "waits for a data steward there".to_owned(),
+            ApprovalState::Approved => format!("approved until {}", until()),
+            ApprovalState::Ended => {
+                format!("was approved until {}: a steward can renew it", until())
+            }
+            ApprovalState::Refused => match &self.message {
                 Some(message) => {
                     format!("refused by a data steward there, who writes: \"{message}\"")
                 }
                 None => "refused by a data steward there".to_owned(),
             },
-            Standing::Terms => "refused: the dataset's terms exclude it".to_owned(),
-            Standing::UnknownDataset => "has no such dataset".to_owned(),
-            Standing::NotJoined => "not asked until it has joined the project".to_owned(),
-            Standing::Outdated => {
+            ApprovalState::Terms => "refused: the dataset's terms exclude it".to_owned(),
+            ApprovalState::UnknownDataset => "has no such dataset".to_owned(),
+            ApprovalState::NotJoined => "not asked until it has joined the project".to_owned(),
+            ApprovalState::Outdated => {
                 "not asked: its software is too old for a study that names its columns or a project"
                     .to_owned()
             }
@@ -133,11 +135,11 @@ impl AgencyStanding {
 }
 
 /// Formats an approval's expiry: its last day if it ends at midnight, and otherwise the minute.
-fn end(at: i64) -> String {
+fn format_expiry(at: i64) -> String {
     if at % 86_400 == 0 {
-        return utc_day(at - 1);
+        return format_utc_date(at - 1);
     }
-    let text = utc(at);
+    let text = format_utc(at);
     match text.get(.."YYYY-MM-DDThh:mm".len()) {
         Some(minute) => format!("{} UTC", minute.replace('T', " ")),
         None => text,
@@ -146,8 +148,8 @@ fn end(at: i64) -> String {
 
 impl StudyStatus {
     /// The beginning of its hash, which is enough to name it.
-    pub fn short(&self) -> &str {
-        self.hash.get(..SHORT).unwrap_or(&self.hash)
+    pub fn short_hash(&self) -> &str {
+        self.hash.get(..SHORT_HASH_DIGITS).unwrap_or(&self.hash)
     }
 
     /// Whether the study was closed deliberately. A study that ended with a revocation is stored under a changed
@@ -158,21 +160,21 @@ impl StudyStatus {
 
     /// Agencies where its jobs may run.
     pub fn approved(&self) -> Vec<&str> {
-        let approved = self.agencies.iter().filter(|one| one.standing == Standing::Approved);
+        let approved = self.agencies.iter().filter(|one| one.standing == ApprovalState::Approved);
         approved.map(|one| one.agency.as_str()).collect()
     }
 
     /// Why its jobs may not run at an agency; `None` if they may.
-    pub fn lacks(&self, agency: &str) -> Option<String> {
+    pub fn exclusion_reason(&self, agency: &str) -> Option<String> {
         match self.agencies.iter().find(|one| one.agency == agency) {
-            Some(one) if one.standing == Standing::Approved => None,
-            Some(one) => Some(format!("it has not approved the study ({})", one.words())),
+            Some(one) if one.standing == ApprovalState::Approved => None,
+            Some(one) => Some(format!("it has not approved the study ({})", one.describe())),
             None => Some("the study was not sent to it".to_owned()),
         }
     }
 
     /// How many agencies have approved it, and its last day.
-    pub fn in_short(&self) -> String {
+    pub fn summary(&self) -> String {
         let (approved, all) = (self.approved().len(), self.agencies.len());
         if let Some(day) = self.ended_on.as_ref().filter(|_| self.is_closed()) {
             return format!("closed on {day}");
@@ -193,7 +195,7 @@ impl StudyStatus {
     /// Formats the study's line in lists.
     pub fn to_line(&self) -> String {
         let Study { title, dataset, .. } = &self.study;
-        let (short, stands) = (self.short(), self.in_short());
+        let (short, stands) = (self.short_hash(), self.summary());
         format!("{short}  {dataset}  {stands}  {}  {title}", self.submitter)
     }
 
@@ -222,17 +224,16 @@ impl StudyStatus {
                     false => study.columns.join(", "),
                 },
             ),
-            ("stands", self.in_short()),
+            ("stands", self.summary()),
         ];
-        let row = |one: &AgencyStanding| {
-            [one.agency.clone(), one.words(), one.since.map(utc_day).unwrap_or_default()]
+        let row = |one: &AgencyDecision| {
+            [one.agency.clone(), one.describe(), one.since.map(format_utc_date).unwrap_or_default()]
         };
-        let answers = Table::of_words("Each agency's decision", ["agency", "says", "since"]);
-        let subject = format!("{}: {}", self.short(), study.title);
+        let answers = Table::new_text("Each agency's decision", ["agency", "says", "since"]);
+        let subject = format!("{}: {}", self.short_hash(), study.title);
         [
-            Section::new("The request").about(&subject).facts(facts),
-            Section::new("Agency decisions")
-                .table(answers.rows(self.agencies.iter().map(row))),
+            Section::new("The request").with_subject(&subject).facts(facts),
+            Section::new("Agency decisions").table(answers.rows(self.agencies.iter().map(row))),
         ]
     }
 
@@ -240,9 +241,9 @@ impl StudyStatus {
     ///
     /// # Errors
     /// If this is not a status, or the study in it has another hash.
-    pub fn from_afar(json: &str) -> anyhow::Result<Self> {
+    pub fn from_remote_json(json: &str) -> anyhow::Result<Self> {
         let mut status: Value = serde_json::from_str(json)?;
-        clean(&mut status);
+        sanitize_json(&mut status);
         let status: Self = serde_json::from_value(status)
             .context("this software cannot read the study: is the aggregator's version newer?")?;
         let text = status.study.to_canonical()?;
@@ -250,7 +251,7 @@ impl StudyStatus {
         ensure!(
             hash == status.hash,
             "the aggregator shows another study under the hash {}: tell the agencies",
-            status.short()
+            status.short_hash()
         );
         Ok(status)
     }

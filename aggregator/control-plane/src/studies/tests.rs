@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tributary_job::catalogue::card_digest;
 use tributary_job::{JobSpec, Operation};
 use tributary_secagg::Identity;
-use tributary_store::{Connected, Offer, SignedCard, Store, StoredAnswer};
-use tributary_value::calendar::utc_day;
+use tributary_store::{ConnectedAgency, Offer, SignedCard, Store, StoredAnswer};
+use tributary_value::calendar::format_utc_date;
 
-use super::room::{MOST_A_DAY, MOST_OPEN};
+use super::quota::{MAX_OPEN_STUDIES, MAX_STUDIES_PER_DAY};
 use super::*;
-use crate::fixtures::catalogue::{enrolled, published};
+use crate::fixtures::catalogue::{published_card, store_with_agency};
 use crate::fixtures::studies::*;
 use crate::submission;
 
@@ -24,8 +24,8 @@ impl Scene {
     /// The card of `nih` permits no commercial use.
     async fn new() -> Self {
         let key = Identity::generate().unwrap();
-        let (dir, store) = enrolled(&key).await;
-        let (text, signature) = published(&key, "nih", "flights");
+        let (dir, store) = store_with_agency(&key).await;
+        let (text, signature) = published_card(&key, "nih", "flights");
         let hash = card_digest(&text).0;
         let offer = Offer { dataset: "flights".into(), records: 300, card: Some(hash) };
         store.put_offers("nih", &[offer]).await.unwrap();
@@ -35,7 +35,7 @@ impl Scene {
         Self { _dir: dir, store, actor }
     }
 
-    async fn request(&self, file: &str, who: &str) -> Result<Requested, OperationError> {
+    async fn request(&self, file: &str, who: &str) -> Result<SubmittedStudy, OperationError> {
         submission::request_study(&self.store, file, who, &self.actor).await
     }
 
@@ -50,7 +50,7 @@ impl Scene {
     }
 
     /// Returns each agency's approval state.
-    async fn standings(&self, study: &Digest) -> Vec<(String, Standing)> {
+    async fn standings(&self, study: &Digest) -> Vec<(String, ApprovalState)> {
         let status = status(&View::whole(&self.store), &study.to_string()).await.unwrap();
         status.agencies.into_iter().map(|one| (one.agency, one.standing)).collect()
     }
@@ -60,8 +60,8 @@ impl Scene {
 async fn a_requester_hears_who_gets_it_who_is_away_and_whose_terms_exclude_it() {
     let scene = Scene::new().await;
     let done = scene.request(FILE, "researcher/ada").await.unwrap();
-    assert_eq!(done.notes, ["note: it goes to these when they are connected: nih"]);
-    let session = Connected { agency: "nih".into(), since: 1, software: "0.1.0".into() };
+    assert_eq!(done.submission_notes, ["note: it goes to these when they are connected: nih"]);
+    let session = ConnectedAgency { agency: "nih".into(), since: 1, software: "0.1.0".into() };
     scene.store.change_connected("", &[session], None).await.unwrap();
     let file = format!("agencies = [\"va\", \"nih\"]\ncommercial = true\n{FILE}");
     let other = scene.request(&file, "researcher/ada").await.unwrap();
@@ -70,10 +70,10 @@ async fn a_requester_hears_who_gets_it_who_is_away_and_whose_terms_exclude_it() 
         "note: these have no such dataset: va",
         "note: the terms of nih exclude it: NCU: no commercial use",
     ];
-    assert_eq!(other.notes, expected);
+    assert_eq!(other.submission_notes, expected);
     let same = scene.request(FILE, "researcher/ada").await.unwrap();
     assert_eq!((same.hash, all(&View::whole(&scene.store)).await.unwrap().len()), (done.hash, 2));
-    let record = scene.store.own_record().await.unwrap();
+    let record = scene.store.audit_log().await.unwrap();
     assert!(record.len() == 2 && record[0].contains("access-requested"), "{record:?}");
 }
 
@@ -98,7 +98,7 @@ async fn what_nobody_could_answer_is_refused_with_what_to_do() {
 #[tokio::test]
 async fn one_person_has_so_many_open_studies_and_who_runs_the_service_any() {
     let scene = Scene::new().await;
-    for i in 0..MOST_OPEN {
+    for i in 0..MAX_OPEN_STUDIES {
         let study = Study { title: i.to_string(), ..study() };
         let text = study.to_canonical().unwrap();
         let (hash, submitter) = (study_digest(text.as_bytes()).0, "researcher/ada".to_owned());
@@ -134,18 +134,21 @@ async fn studies_that_were_closed_count_for_a_day_and_the_longest_closed_make_ro
             }
         }
     };
-    closed(0, MOST_A_DAY + 5, 1).await;
+    closed(0, MAX_STUDIES_PER_DAY + 5, 1).await;
     let before = scene.store.study_changes().await.unwrap();
     scene.request(FILE, "researcher/ada").await.unwrap();
     assert!(scene.store.study_changes().await.unwrap().0 > before.0, "agencies are asked");
     let left = scene.store.studies().await.unwrap();
     let titles: BTreeSet<String> =
         left.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
-    assert_eq!(titles.len(), MOST_A_DAY + 2);
+    assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
     let stays = |i: usize| titles.contains(&i.to_string());
-    assert!(stays(0) && !(1..5).any(stays) && (5..MOST_A_DAY + 5).all(stays), "{titles:?}");
+    assert!(
+        stays(0) && !(1..5).any(stays) && (5..MAX_STUDIES_PER_DAY + 5).all(stays),
+        "{titles:?}"
+    );
 
-    closed(1000, 1000 + MOST_A_DAY - 1, now).await;
+    closed(1000, 1000 + MAX_STUDIES_PER_DAY - 1, now).await;
     let said = scene.refuses(&FILE.replace("hour", "day"), "researcher/ada").await;
     assert!(said.contains("200 studies within a day"), "{said}");
     scene.request(FILE, "researcher/bob").await.unwrap();
@@ -153,11 +156,11 @@ async fn studies_that_were_closed_count_for_a_day_and_the_longest_closed_make_ro
 
 #[tokio::test]
 async fn each_agency_stands_where_its_newest_answer_says() {
-    use Standing::{Approved, Away, Ended, Refused, UnknownDataset};
+    use ApprovalState::{Approved, Away, Ended, Refused, UnknownDataset};
     let scene = Scene::new().await;
     let file = format!("agencies = [\"cdc\", \"nih\", \"va\"]\n{FILE}");
     let asked = scene.request(&file, "researcher/ada").await.unwrap().hash;
-    let named = |all: &[(&str, Standing)]| -> Vec<(String, Standing)> {
+    let named = |all: &[(&str, ApprovalState)]| -> Vec<(String, ApprovalState)> {
         all.iter().map(|(agency, standing)| ((*agency).to_owned(), *standing)).collect()
     };
     let expected = [("cdc", UnknownDataset), ("nih", Away), ("va", UnknownDataset)];
@@ -172,15 +175,15 @@ async fn each_agency_stands_where_its_newest_answer_says() {
 
     let status = status(&View::whole(&scene.store), &asked.to_string()).await.unwrap();
     assert_eq!((status.approved(), status.is_over), (vec!["nih"], false));
-    assert_eq!(status.lacks("nih"), None);
-    let why = status.lacks("cdc").unwrap();
+    assert_eq!(status.exclusion_reason("nih"), None);
+    let why = status.exclusion_reason("cdc").unwrap();
     assert!(why.contains("was approved until 1970-01-01 00:00 UTC"), "{why}");
-    assert!(status.lacks("doe").unwrap().contains("not sent"));
-    let text = tributary_render::in_lines(&status.sections());
+    assert!(status.exclusion_reason("doe").unwrap().contains("not sent"));
+    let text = tributary_render::format_sections(&status.sections());
     for line in [
         format!("{}: Delays by hour\n", &asked.to_string()[..12]),
         format!("  hash      {asked}\n"),
-        format!("  nih     approved until {}  ", utc_day(later - 1)),
+        format!("  nih     approved until {}  ", format_utc_date(later - 1)),
         "  va      refused by a data steward there  ".to_owned(),
         "  stands    approved by 1 of 3; ends 2999-01-01\n".to_owned(),
     ] {
@@ -189,8 +192,8 @@ async fn each_agency_stands_where_its_newest_answer_says() {
 
     // The status survives a JSON round trip, and a different study is not accepted in its place.
     let json = serde_json::to_string(&status).unwrap();
-    assert_eq!(StudyStatus::from_afar(&json).unwrap(), status);
-    let other = StudyStatus::from_afar(&json.replace("Delays by hour", "Delays by name"));
+    assert_eq!(StudyStatus::from_remote_json(&json).unwrap(), status);
+    let other = StudyStatus::from_remote_json(&json.replace("Delays by hour", "Delays by name"));
     assert!(other.unwrap_err().to_string().contains("another study"));
     scene.store.put_offers("nih", &[]).await.unwrap();
     let expected = [("cdc", Ended), ("nih", UnknownDataset), ("va", Refused)];
@@ -203,7 +206,7 @@ async fn each_agency_stands_where_its_newest_answer_says() {
 fn a_study_is_named_by_the_beginning_of_its_hash() {
     let find = |wanted: &str| {
         let all = vec!["77ab90c2", "77ab0000", "1f2e3d4c"];
-        named(all, wanted, |hash| (*hash).to_owned()).map_err(|error| error.to_string())
+        find_by_prefix(all, wanted, |hash| (*hash).to_owned()).map_err(|error| error.to_string())
     };
     assert_eq!(find("1F2E"), Ok("1f2e3d4c"));
     assert_eq!(find("77ab9"), Ok("77ab90c2"));

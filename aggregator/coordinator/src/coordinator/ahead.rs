@@ -9,11 +9,11 @@ use crate::event::{DurableUpdate, Effect};
 
 impl Coordinator {
     /// Returns the reason why an agency cannot take part if it has a later round or epoch than the aggregator.
-    pub(super) fn ahead(&self, member: &Member) -> Option<String> {
-        let here = self.state.completed;
+    pub(super) fn ahead_reason(&self, member: &Member) -> Option<String> {
+        let completed = self.state.completed;
         match (member.resume.completed, member.resume.epoch) {
-            (Some(round), _) if round > here => Some(format!(
-                "it has {round} certified rounds, this aggregator {here}: one of the two has been \
+            (Some(round), _) if round > completed => Some(format!(
+                "it has {round} certified rounds, this aggregator {completed}: one of the two has been \
                  restored from a backup"
             )),
             (_, Some(epoch)) if epoch > self.epoch => Some(format!(
@@ -37,7 +37,11 @@ impl Coordinator {
 
     /// Halts because the model cannot be read from scratch space. The certified state is stored, so the job need not
     /// end.
-    pub(super) fn lose_state(&mut self, error: &std::io::Error, effects: &mut Vec<Effect>) {
+    pub(super) fn halt_on_scratch_error(
+        &mut self,
+        error: &std::io::Error,
+        effects: &mut Vec<Effect>,
+    ) {
         let reason = format!(
             "the model cannot be read from its scratch file in the data directory: {error}. The job waits: check the \
              disk and start the service again; it resumes from its last certified round"
@@ -47,14 +51,14 @@ impl Coordinator {
 
     /// Returns a reason to halt if more than C agencies, and so at least one honest one, claim to be ahead. Up to C may
     /// be lying, and are only left out.
-    pub(super) fn behind(&self) -> Option<String> {
-        self.behind_more_than(usize::from(self.job.plan().thresholds.corrupt))
+    pub(super) fn rollback_reason(&self) -> Option<String> {
+        self.rollback_reason_above(usize::from(self.job.plan().thresholds.corrupt))
     }
 
     /// Returns a reason to halt if more than `tolerated` agencies claim to be ahead.
-    pub(super) fn behind_more_than(&self, few: usize) -> Option<String> {
-        let ahead = self.members_where(|m| m.connected && self.ahead(m).is_some());
-        if ahead.len() <= few {
+    pub(super) fn rollback_reason_above(&self, tolerated: usize) -> Option<String> {
+        let ahead = self.members_where(|m| m.connected && self.ahead_reason(m).is_some());
+        if ahead.len() <= tolerated {
             return None;
         }
         let newest = self.members.iter().filter_map(|m| m.resume.completed).max().unwrap_or(0);

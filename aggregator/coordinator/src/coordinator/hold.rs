@@ -9,30 +9,30 @@ use crate::event::{Effect, Now};
 
 /// A job's readiness to use a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum TurnReadiness {
     /// A key agreement or an attempt is in progress.
     Running,
     /// The job could continue immediately.
     Ready,
     /// Agencies are about to answer.
-    Asking,
+    AwaitingReplies,
     /// The job is waiting for approvals or for disconnected agencies.
-    Away,
+    Blocked,
 }
 
 impl Coordinator {
-    /// Starts no attempt or key agreement until [`Self::go_on`]. One that is in progress finishes.
+    /// Starts no attempt or key agreement until [`Self::release_hold`]. One that is in progress finishes.
     pub fn hold(&mut self) {
         self.on_hold = true;
     }
 
     /// Releases a held job, and starts the step that the hold postponed.
-    pub fn go_on(&mut self, now: Now) -> Vec<Effect> {
-        let (mut effects, kept) = (Vec::new(), self.is_kept());
+    pub fn release_hold(&mut self, now: Now) -> Vec<Effect> {
+        let (mut effects, was_blocked) = (Vec::new(), self.is_blocked_by_hold());
         self.on_hold = false;
         match &self.stage {
-            Stage::Offering { .. } if kept => self.start_epoch(now, &mut effects),
-            Stage::Waiting { .. } if kept => self.begin_attempt(now, &mut effects),
+            Stage::Offering { .. } if was_blocked => self.start_epoch(now, &mut effects),
+            Stage::Waiting { .. } if was_blocked => self.begin_attempt(now, &mut effects),
             _ => {}
         }
         effects
@@ -54,7 +54,7 @@ impl Coordinator {
     }
 
     /// Whether neither an attempt nor a key agreement is in progress.
-    pub fn rests(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         !matches!(self.stage, Stage::Keying { .. } | Stage::Running(_))
     }
 
@@ -64,29 +64,29 @@ impl Coordinator {
     }
 
     /// Returns the job's readiness to use a turn.
-    pub fn standing(&self) -> Standing {
+    pub fn readiness(&self) -> TurnReadiness {
         let u_min = usize::from(self.job.plan().thresholds.u_min);
         let is_away = |m: &Member| {
-            m.excluded.is_none() && !m.accepted && (!m.connected || m.not_yet.is_some())
+            m.excluded.is_none() && !m.accepted && (!m.connected || m.deferral.is_some())
         };
         match &self.stage {
-            Stage::Keying { .. } | Stage::Running(_) => Standing::Running,
-            Stage::Ended { .. } => Standing::Away,
-            _ if self.halted.is_some() => Standing::Away,
-            Stage::Offering { .. } if self.everybody_accepted() => Standing::Ready,
-            Stage::Waiting { .. } if self.cohort().len() >= u_min => Standing::Ready,
-            _ if self.members.iter().any(is_away) => Standing::Away,
-            _ => Standing::Asking,
+            Stage::Keying { .. } | Stage::Running(_) => TurnReadiness::Running,
+            Stage::Ended { .. } => TurnReadiness::Blocked,
+            _ if self.halted.is_some() => TurnReadiness::Blocked,
+            Stage::Offering { .. } if self.everybody_accepted() => TurnReadiness::Ready,
+            Stage::Waiting { .. } if self.cohort().len() >= u_min => TurnReadiness::Ready,
+            _ if self.members.iter().any(is_away) => TurnReadiness::Blocked,
+            _ => TurnReadiness::AwaitingReplies,
         }
     }
 
     /// Returns the duration in milliseconds of the latest attempt without a dropout, or 0 if this process has had none.
-    pub fn last_attempt(&self) -> u64 {
-        self.last_attempt
+    pub fn last_attempt_millis(&self) -> u64 {
+        self.last_attempt_millis
     }
 
     /// Whether the hold is all that blocks the job.
-    pub(super) fn is_kept(&self) -> bool {
+    pub(super) fn is_blocked_by_hold(&self) -> bool {
         self.on_hold
             && match &self.stage {
                 Stage::Offering { .. } => self.everybody_accepted(),

@@ -12,7 +12,7 @@ use crate::record::KIND_EPOCH;
 
 /// Maximum number of epochs that restart because a node left during the key agreement. A retry is worthwhile, since a
 /// node without keys misses the whole job, but a node that leaves repeatedly must not block the others.
-const NEW_EPOCHS: u32 = 3;
+const MAX_EPOCH_RESTARTS: u32 = 3;
 
 impl Coordinator {
     /// Opens the next epoch, unless the job is held. Its number is durable before any node receives it.
@@ -30,19 +30,19 @@ impl Coordinator {
         let left = NodeSet::new(self.job.roster().size());
         self.stage = Stage::Keying { epoch: Box::new(epoch), deadline, left };
         effects.push(self.persist(DurableUpdate::default()));
-        self.keying_outputs(now, outputs, effects);
+        self.apply_keying_outputs(now, outputs, effects);
     }
 
-    pub(super) fn keying_frame(
+    pub(super) fn on_keying_frame(
         &mut self,
         now: Now,
         node: NodeIndex,
         frame: &[u8],
         effects: &mut Vec<Effect>,
     ) {
-        let out = self.member(node).is_none_or(|m| m.excluded.is_some());
+        let is_excluded = self.member(node).is_none_or(|m| m.excluded.is_some());
         let Stage::Keying { epoch, deadline, left } = &mut self.stage else { return };
-        if out || left.contains(node) {
+        if is_excluded || left.contains(node) {
             return;
         }
         let limits = Limits::for_members(self.job.plan().thresholds.n);
@@ -60,62 +60,67 @@ impl Coordinator {
                 if epoch.waiting_for() != waiting {
                     *deadline = now.millis + self.timeouts.step;
                 }
-                self.keying_outputs(now, outputs, effects);
+                self.apply_keying_outputs(now, outputs, effects);
             }
             // Left over from an epoch that was given up.
             Err(Fault::Stale { .. }) => {}
-            Err(fault) => self.fault(now, node, &fault, effects),
+            Err(fault) => self.on_fault(now, node, &fault, effects),
         }
     }
 
     /// Continues without the agencies that did not answer; they sit out until the next epoch.
-    pub(super) fn keying_deadline(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn on_keying_deadline(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Stage::Keying { epoch, .. } = &mut self.stage else { return };
         let waiting = epoch.waiting_for();
         let outputs = epoch.deadline();
         let missing = self.names(&waiting).join(", ");
         effects.push(Effect::Note(format!("no answer in the key agreement from {missing}")));
-        self.keying_outputs(now, outputs, effects);
+        self.apply_keying_outputs(now, outputs, effects);
     }
 
     /// Handles a node that leaves during the key agreement. Early epochs restart when it returns, and later ones
     /// continue without it. Excluded nodes are ignored.
-    pub(super) fn left_keying(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
-        let out = self.member(node).is_none_or(|m| m.excluded.is_some());
+    pub(super) fn on_left_keying(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
+        let is_excluded = self.member(node).is_none_or(|m| m.excluded.is_some());
         let Stage::Keying { left, .. } = &mut self.stage else { return };
-        if out || !left.insert(node) {
+        if is_excluded || !left.insert(node) {
             return;
         }
-        if self.epoch <= NEW_EPOCHS {
+        if self.epoch <= MAX_EPOCH_RESTARTS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
         }
-        self.blame(now, node, "left", ("left during key agreement", None), effects);
+        self.log_incident(now, node, "left", ("left during key agreement", None), effects);
     }
 
-    /// A node may give way to an older job just as the key agreement starts, which is no fault: the job returns to its offer.
-    /// After [`NEW_EPOCHS`] the node counts as having left, so that it cannot use up the job's epochs.
-    pub(super) fn busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= NEW_EPOCHS {
+    /// A node may give way to an older job just as the key agreement starts, which is no fault: the job returns to its
+    /// offer. After [`MAX_EPOCH_RESTARTS`] the node counts as having left, so that it cannot use up the job's epochs.
+    pub(super) fn on_busy_in_keying(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if matches!(self.stage, Stage::Keying { .. }) && self.epoch <= MAX_EPOCH_RESTARTS {
             self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
             effects.push(self.persist(DurableUpdate::default()));
         }
     }
 
-    fn keying_outputs(&mut self, now: Now, outputs: Vec<ServerOutput>, effects: &mut Vec<Effect>) {
+    fn apply_keying_outputs(
+        &mut self,
+        now: Now,
+        outputs: Vec<ServerOutput>,
+        effects: &mut Vec<Effect>,
+    ) {
         let mut aborted = None;
         for output in outputs {
             match output {
                 ServerOutput::Send(..) | ServerOutput::SendAll(..) => self.send(output, effects),
                 ServerOutput::Evicted { node, why, evidence } => {
                     self.penalise(node, &why, true);
-                    self.blame(now, node, "evicted", (&why, evidence.as_ref()), effects);
+                    self.log_incident(now, node, "evicted", (&why, evidence.as_ref()), effects);
                 }
                 ServerOutput::Aborted(abort) => aborted = Some(abort),
                 ServerOutput::Opened { .. } | ServerOutput::Certified(_) => {}
             }
         }
         if let Some(abort) = aborted {
-            return self.keying_aborted(now, &abort, effects);
+            return self.on_keying_aborted(now, &abort, effects);
         }
         let Stage::Keying { epoch, .. } = &self.stage else { return };
         if let Some(facts) = epoch.facts() {
@@ -123,13 +128,13 @@ impl Coordinator {
                 let inside = facts.members.contains(NodeIndex(i as u16));
                 member.resume.epoch = inside.then_some(self.epoch);
             }
-            self.facts = Some(facts.clone());
-            self.keys_agreed(now, effects);
+            self.epoch_facts = Some(facts.clone());
+            self.on_keys_agreed(now, effects);
         }
     }
 
     /// Retries with a new epoch, without the excluded nodes, as soon as all others have accepted.
-    fn keying_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
+    fn on_keying_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
         let left = self.members.len() - self.excluded().len();
         if self.epoch >= MAX_EPOCHS || left < usize::from(self.job.plan().thresholds.u_min) {
             let text = format!("key agreement failed: {abort}");
@@ -144,12 +149,12 @@ impl Coordinator {
         }
     }
 
-    fn keys_agreed(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    fn on_keys_agreed(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let mut update = DurableUpdate::default();
-        let transcript = self.facts.as_ref().map(|facts| facts.transcript.to_string());
-        let coin = self.facts.as_ref().map(|facts| facts.coin.to_string());
+        let transcript = self.epoch_facts.as_ref().map(|facts| facts.transcript.to_string());
+        let coin = self.epoch_facts.as_ref().map(|facts| facts.coin.to_string());
         let body = serde_json::json!({"epoch": self.epoch, "transcript": transcript, "coin": coin});
-        self.record(&mut update, now, KIND_EPOCH, body);
+        self.append_entry(&mut update, now, KIND_EPOCH, body);
         effects.push(self.persist(update));
         self.begin_attempt(now, effects);
     }

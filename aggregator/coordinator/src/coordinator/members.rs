@@ -12,7 +12,7 @@ use crate::event::{DurableUpdate, Effect, Now, Refusal, Resume};
 use crate::record::{AgencyEntry, KIND_AGENCY};
 
 /// The number of protocol violations at which a node is excluded from the job.
-const STRIKES: u8 = 3;
+const MAX_STRIKES: u8 = 3;
 
 /// The coordinator's state for one agency.
 #[derive(Debug, Clone, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Member {
     pub(super) accepted: bool,
     pub(super) resume: Resume,
     /// The reason why the agency defers the job.
-    pub(super) not_yet: Option<RefusalReason>,
+    pub(super) deferral: Option<RefusalReason>,
     /// The agency's reason for being busy. It has a session, but counts as disconnected until it gets a new offer.
     pub(super) busy: Option<String>,
     /// The previous busy reason, kept so that repeated offers do not log it again.
@@ -29,13 +29,13 @@ pub(super) struct Member {
     /// The reason why the agency is excluded from the job, if it is.
     pub(super) excluded: Option<String>,
     /// The number of attempts for which the agency is suspended because it delayed, left or broke the last one.
-    pub(super) benched: u8,
+    pub(super) suspended_attempts: u8,
     /// The number of protocol violations.
     pub(super) strikes: u8,
 }
 
 impl Coordinator {
-    pub(super) fn connected(
+    pub(super) fn on_connected(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -53,26 +53,26 @@ impl Coordinator {
         if let Some(member) = self.member_mut(node) {
             member.connected = true;
             member.accepted = false;
-            member.not_yet = None;
+            member.deferral = None;
             member.busy = None;
             member.resume = resume;
             member.resume.completed = resume.completed.filter(|_| !unsure);
             effects.push(Effect::Offer(node));
         }
-        if let Some(reason) = self.behind() {
+        if let Some(reason) = self.rollback_reason() {
             return self.halt(reason, effects);
         }
-        self.back_in_upload(now, node, resume, effects);
+        self.resume_paused_upload(now, node, resume, effects);
     }
 
-    pub(super) fn disconnected(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
+    pub(super) fn on_disconnected(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Some(member) = self.member_mut(node) else { return };
         member.connected = false;
         member.accepted = false;
-        member.not_yet = None;
+        member.deferral = None;
         member.busy = None;
         match &self.stage {
-            Stage::Keying { .. } => self.left_keying(now, node, effects),
+            Stage::Keying { .. } => self.on_left_keying(now, node, effects),
             Stage::Running(_) => self.leave_attempt(now, node, effects),
             _ => {}
         }
@@ -82,23 +82,23 @@ impl Coordinator {
     /// leaves then is logged and suspended for the next attempt.
     pub(super) fn leave_attempt(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &mut self.stage else { return };
-        if !attempt.cohort.contains(node) || !attempt.gone.insert(node) {
+        if !attempt.cohort.contains(node) || !attempt.dropped.insert(node) {
             return;
         }
         if attempt.granted {
-            attempt.left.insert(node);
+            attempt.left_after_grant.insert(node);
         }
         let outputs = attempt.round.drop_node(node);
-        self.round_outputs(now, outputs, effects);
+        self.apply_round_outputs(now, outputs, effects);
     }
 
-    pub(super) fn accepted(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
+    pub(super) fn on_accepted(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Some(member) = self.member_mut(node) else { return };
         if !member.connected || member.accepted {
             return;
         }
         member.accepted = true;
-        member.not_yet = None;
+        member.deferral = None;
         match &self.stage {
             Stage::Offering { .. } => {
                 if self.everybody_accepted() {
@@ -108,13 +108,13 @@ impl Coordinator {
             Stage::Waiting { not_before, .. }
                 if now.millis < *not_before && !self.everybody_is_back() =>
             {
-                self.enough_are_back(now);
+                self.shorten_rejoin_wait(now);
             }
             Stage::Waiting { .. } => self.begin_attempt(now, effects),
             // The node reconnected during its upload, and is taking part already.
-            Stage::Running(a) if a.cohort.contains(node) && !a.gone.contains(node) => {}
+            Stage::Running(a) if a.cohort.contains(node) && !a.dropped.contains(node) => {}
             Stage::Running(_) => {
-                let text = match self.fit(node) {
+                let text = match self.check_eligible(node) {
                     Ok(()) => "takes part from the next round on".to_owned(),
                     Err(why) => why,
                 };
@@ -137,7 +137,7 @@ impl Coordinator {
 
     /// Shortens the wait to a tenth of a step once enough agencies are connected, because a crashed node would not
     /// return anyway.
-    fn enough_are_back(&mut self, now: Now) {
+    fn shorten_rejoin_wait(&mut self, now: Now) {
         if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
             return;
         }
@@ -148,7 +148,7 @@ impl Coordinator {
     }
 
     /// Returns the agencies that are disconnected or busy, but not excluded.
-    pub fn away(&self) -> Vec<String> {
+    pub fn unavailable_agencies(&self) -> Vec<String> {
         self.members_where(|m| !m.connected && m.excluded.is_none())
     }
 
@@ -158,7 +158,7 @@ impl Coordinator {
     }
 
     /// Describes the excluded agencies, grouped by reason. Empty if there are none.
-    pub(super) fn who_is_out(&self) -> String {
+    pub(super) fn describe_exclusions(&self) -> String {
         let mut out: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (i, member) in self.members.iter().enumerate() {
             if let Some(why) = &member.excluded {
@@ -172,19 +172,19 @@ impl Coordinator {
     /// Returns the agencies that are not taking part for a reason other than their connection, with that reason.
     pub(super) fn sits_out(&self) -> BTreeMap<String, String> {
         // Missing keys are no reason before the first key agreement.
-        let keyed = self.facts.is_some();
+        let keyed = self.epoch_facts.is_some();
         let why = |(i, member): (usize, &Member)| {
             let node = NodeIndex(i as u16);
             if let Some(why) = &member.excluded {
-                return Some((self.name(node), for_good(why)));
+                return Some((self.name(node), exclusion_text(why)));
             }
             if let Some(why) = &member.busy {
                 return Some((self.name(node), why.clone()));
             }
-            let why = match self.fit(node) {
+            let why = match self.check_eligible(node) {
                 _ if !keyed || !member.connected => return None,
                 Err(why) => why,
-                Ok(()) if member.benched > 0 => {
+                Ok(()) if member.suspended_attempts > 0 => {
                     "it delayed, left or broke the last attempt; it takes part again after one more"
                         .to_owned()
                 }
@@ -196,7 +196,7 @@ impl Coordinator {
     }
 
     /// Handles a refusal. It is ignored if the node is disconnected or excluded.
-    pub(super) fn refused(
+    pub(super) fn on_refused(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -215,31 +215,31 @@ impl Coordinator {
                 if last.as_ref() != Some(&reason) {
                     effects.push(Effect::Note(format!("{name} does not take part now: {reason}")));
                 }
-                self.busy_in_keying(now, effects);
-                self.disconnected(now, node, effects);
+                self.on_busy_in_keying(now, effects);
+                self.on_disconnected(now, node, effects);
                 if let Some(member) = self.member_mut(node) {
                     member.busy = Some(reason);
                 }
                 return;
             }
-            Refusal::NotYet => return self.not_yet(now, node, reason, effects),
-            Refusal::Unable if self.facts.is_none() && self.can_spare_one() => {
+            Refusal::NotYet => return self.on_deferred(now, node, reason, effects),
+            Refusal::Unable if self.epoch_facts.is_none() && self.can_spare_one() => {
                 return self.begin_without(now, node, &reason.text, effects);
             }
-            Refusal::Unable | Refusal::Final if self.facts.is_none() => {
+            Refusal::Unable | Refusal::Final if self.epoch_facts.is_none() => {
                 let text = format!("{name} refuses the job: {reason}");
                 let end = EndReason::Refused(AgencyRefusal { agency: name, reason });
                 return self.end(now, end, text, effects);
             }
             Refusal::Unable | Refusal::Final => {
                 self.exclude(node, format!("it refused the job: {reason}"));
-                self.blame(now, node, "refused", (&reason.text, None), effects);
+                self.log_incident(now, node, "refused", (&reason.text, None), effects);
             }
         }
-        self.disconnected(now, node, effects);
+        self.on_disconnected(now, node, effects);
         // End at once if too few agencies remain, because other jobs are queued behind this one.
         if matches!(self.stage, Stage::Waiting { .. }) {
-            self.end_with_too_few(now, effects);
+            self.end_if_too_few(now, effects);
         }
     }
 
@@ -261,17 +261,17 @@ impl Coordinator {
     ) {
         if let Some(member) = self.member_mut(node) {
             member.accepted = false;
-            member.not_yet = None;
+            member.deferral = None;
         }
         self.exclude(node, format!("it refused the job: {reason}"));
-        self.blame(now, node, "refused", (reason, None), effects);
+        self.log_incident(now, node, "refused", (reason, None), effects);
         if matches!(self.stage, Stage::Offering { .. }) && self.everybody_accepted() {
             self.start_epoch(now, effects);
         }
     }
 
     /// Handles a deferral. The node takes no part until it accepts, but keeps its session and keys.
-    fn not_yet(
+    fn on_deferred(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -282,13 +282,13 @@ impl Coordinator {
         let Some(member) = self.member_mut(node) else { return };
         member.accepted = false;
         // Ignore a repeated deferral, so that it cannot fill the log.
-        if member.not_yet.as_ref() == Some(&reason) {
+        if member.deferral.as_ref() == Some(&reason) {
             return;
         }
         effects.push(Effect::Note(format!("{name} does not take part yet: {reason}")));
-        member.not_yet = Some(reason);
+        member.deferral = Some(reason);
         match &self.stage {
-            Stage::Keying { .. } => self.left_keying(now, node, effects),
+            Stage::Keying { .. } => self.on_left_keying(now, node, effects),
             Stage::Running(_) => self.leave_attempt(now, node, effects),
             _ => {}
         }
@@ -298,40 +298,40 @@ impl Coordinator {
     }
 
     /// Returns the agencies that have not answered the offer, before the job's first round.
-    pub(super) fn asked(&self) -> Vec<String> {
+    pub(super) fn unanswered(&self) -> Vec<String> {
         if !matches!(self.stage, Stage::Offering { .. }) {
             return Vec::new();
         }
-        let asked = |m: &Member| m.connected && !m.accepted && m.not_yet.is_none();
+        let asked = |m: &Member| m.connected && !m.accepted && m.deferral.is_none();
         self.members_where(|m| asked(m) && m.excluded.is_none())
     }
 
     /// The agencies that take no part yet, with their reasons.
     pub(super) fn deferrals(&self) -> Vec<AgencyRefusal> {
         let deferrals = self.members.iter().enumerate().filter_map(|(i, member)| {
-            let reason = member.not_yet.clone()?;
+            let reason = member.deferral.clone()?;
             Some(AgencyRefusal { agency: self.name(NodeIndex(i as u16)), reason })
         });
         deferrals.collect()
     }
 
     /// Describes the deferring agencies with their reasons. Empty if there are none.
-    pub(super) fn waits_for_people(&self) -> String {
-        let said =
+    pub(super) fn describe_deferrals(&self) -> String {
+        let descriptions =
             self.deferrals().into_iter().map(|one| format!("{} ({})", one.agency, one.reason));
-        said.collect::<Vec<_>>().join(", ")
+        descriptions.collect::<Vec<_>>().join(", ")
     }
 
     /// Appends the description of any deferrals to `text`.
-    pub(super) fn with_waits(&self, text: &str) -> String {
-        match self.waits_for_people() {
+    pub(super) fn with_deferrals(&self, text: &str) -> String {
+        match self.describe_deferrals() {
             waits if waits.is_empty() => text.to_owned(),
             waits => format!("{text}; not yet: {waits}"),
         }
     }
 
     /// Handles a node's report that it abandons the running attempt. Stale and repeated reports are ignored.
-    pub(super) fn reported(
+    pub(super) fn on_report(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -341,12 +341,12 @@ impl Coordinator {
     ) {
         let running = (self.state.completed, self.next_attempt.saturating_sub(1));
         let Stage::Running(attempt) = &self.stage else { return };
-        let first = attempt.cohort.contains(node) && !attempt.gone.contains(node);
+        let first = attempt.cohort.contains(node) && !attempt.dropped.contains(node);
         if number != running || !first {
             return;
         }
         self.forget_state(node);
-        self.blame(now, node, "report", (text, None), effects);
+        self.log_incident(now, node, "report", (text, None), effects);
         self.leave_attempt(now, node, effects);
     }
 
@@ -358,7 +358,7 @@ impl Coordinator {
     }
 
     /// Handles a protocol fault that also closes the node's session.
-    pub(super) fn fault(
+    pub(super) fn on_fault(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -370,13 +370,13 @@ impl Coordinator {
             let keying = matches!(self.stage, Stage::Keying { .. });
             self.penalise(node, &text, keying);
         }
-        self.blame(now, node, "fault", (&text, None), effects);
+        self.log_incident(now, node, "fault", (&text, None), effects);
         effects.push(Effect::Disconnect(node, text));
-        self.disconnected(now, node, effects);
+        self.on_disconnected(now, node, effects);
     }
 
     /// Handles a node that the protocol evicted. It receives no more messages of the attempt.
-    pub(super) fn evicted(
+    pub(super) fn on_evicted(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -387,12 +387,12 @@ impl Coordinator {
         self.penalise(node, why, evidence.is_some());
         match &mut self.stage {
             Stage::Running(attempt) => {
-                attempt.gone.insert(node);
+                attempt.dropped.insert(node);
             }
             // Evicted as the round was certified: it arrived at another state than the quorum.
             _ => self.forget_state(node),
         }
-        self.blame(now, node, "evicted", (why, evidence), effects);
+        self.log_incident(now, node, "evicted", (why, evidence), effects);
     }
 
     /// Suspends a node for one attempt after a protocol violation, and excludes it after three. One violation proves
@@ -400,9 +400,9 @@ impl Coordinator {
     /// immediately, for proven violations and those that would force a new key agreement.
     pub(super) fn penalise(&mut self, node: NodeIndex, why: &str, at_once: bool) {
         let Some(member) = self.member_mut(node) else { return };
-        member.benched = 1;
+        member.suspended_attempts = 1;
         member.strikes = member.strikes.saturating_add(1);
-        if at_once || member.strikes >= STRIKES {
+        if at_once || member.strikes >= MAX_STRIKES {
             self.exclude(node, why.to_owned());
         }
     }
@@ -416,14 +416,14 @@ impl Coordinator {
     /// Nodes that are out of the job.
     pub(super) fn excluded(&self) -> NodeSet {
         let out = self.members.iter().enumerate().filter(|(_, m)| m.excluded.is_some());
-        NodeSet::of(self.job.roster().size(), out.map(|(i, _)| NodeIndex(i as u16)))
+        NodeSet::from_nodes(self.job.roster().size(), out.map(|(i, _)| NodeIndex(i as u16)))
     }
 
     /// Suspends these nodes for the next attempt, provided that it can run without them.
     pub(super) fn suspend(&mut self, nodes: &NodeSet) {
         for node in nodes.iter() {
             if let Some(member) = self.member_mut(node) {
-                member.benched = 1;
+                member.suspended_attempts = 1;
             }
         }
     }
@@ -432,30 +432,31 @@ impl Coordinator {
     /// would otherwise be too small.
     pub(super) fn cohort(&self) -> NodeSet {
         let roster = self.job.roster();
-        let choose = |benched_too: bool| {
+        let choose = |include_suspended: bool| {
             let fit = self.members.iter().enumerate().filter_map(|(i, m)| {
                 let node = NodeIndex(i as u16);
-                let there = m.connected && m.accepted && (benched_too || m.benched == 0);
-                (there && self.fit(node).is_ok()).then_some(node)
+                let is_available =
+                    m.connected && m.accepted && (include_suspended || m.suspended_attempts == 0);
+                (is_available && self.check_eligible(node).is_ok()).then_some(node)
             });
-            let set = NodeSet::of(roster.size(), fit);
+            let set = NodeSet::from_nodes(roster.size(), fit);
             // In the sparse graph, even a connected node may have too few connected peers.
-            self.facts.as_ref().map_or(set.clone(), |facts| facts.openable(roster, &set))
+            self.epoch_facts.as_ref().map_or(set.clone(), |facts| facts.openable(roster, &set))
         };
         let cohort = choose(false);
         if cohort.len() >= usize::from(roster.thresholds.u_min) { cohort } else { choose(true) }
     }
 
     /// Checks that a node can be in a cohort, and returns the reason if not.
-    fn fit(&self, node: NodeIndex) -> Result<(), String> {
+    fn check_eligible(&self, node: NodeIndex) -> Result<(), String> {
         let Some(member) = self.member(node) else {
             return Err("not in the roster".into());
         };
-        if let Some(why) = self.ahead(member) {
+        if let Some(why) = self.ahead_reason(member) {
             return Err(why);
         }
         match (&member.excluded, member.resume.epoch) {
-            (Some(why), _) => Err(for_good(why)),
+            (Some(why), _) => Err(exclusion_text(why)),
             (None, Some(epoch)) if epoch == self.epoch && self.epoch_members().contains(node) => {
                 Ok(())
             }
@@ -469,11 +470,11 @@ impl Coordinator {
     /// Returns the key holders of the newest complete epoch.
     pub(super) fn epoch_members(&self) -> NodeSet {
         let nobody = || NodeSet::new(self.job.roster().size());
-        self.facts.as_ref().map_or_else(nobody, |facts| facts.members.clone())
+        self.epoch_facts.as_ref().map_or_else(nobody, |facts| facts.members.clone())
     }
 
     /// Writes an incident about an agency to the job log and the service log.
-    pub(super) fn blame(
+    pub(super) fn log_incident(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -491,7 +492,7 @@ impl Coordinator {
         effects.push(Effect::Note(format!("{}: {what}: {text}", entry.agency)));
         let mut update = DurableUpdate::default();
         let body = serde_json::to_value(&entry).unwrap_or_default();
-        self.record(&mut update, now, KIND_AGENCY, body);
+        self.append_entry(&mut update, now, KIND_AGENCY, body);
         effects.push(self.persist(update));
     }
 
@@ -521,6 +522,6 @@ impl Coordinator {
 }
 
 /// Formats the status of an agency that is excluded from the job.
-fn for_good(why: &str) -> String {
+fn exclusion_text(why: &str) -> String {
     format!("for the rest of the job ({why})")
 }

@@ -12,7 +12,7 @@ use tributary_secagg::{
     Digest, EpochFacts, Fault, Identity, NodeIndex, NodeSet, PackedSum, ResultQc, Scratch,
     ServerConfig, ServerEpoch, ServerPhase, ServerRound,
 };
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::reasons::EndReason;
 
 use crate::attempts::AttemptPolicy;
@@ -30,9 +30,9 @@ mod status;
 mod turns;
 
 use members::Member;
-use turns::Turns;
+use turns::UploadTurns;
 
-pub use hold::Standing;
+pub use hold::TurnReadiness;
 
 /// Coordinates one job.
 pub struct Coordinator {
@@ -50,11 +50,11 @@ pub struct Coordinator {
     epoch: u32,
     /// The outcome of the newest key epoch, including its key holders. A node's own claims can disqualify it, but never
     /// add it.
-    facts: Option<EpochFacts>,
+    epoch_facts: Option<EpochFacts>,
     next_attempt: u16,
     /// The cause of the last failed attempt in this process, which is reported if no attempts remain.
     last_failure: Option<String>,
-    spent: u32,
+    total_attempts: u32,
     attempt_policy: AttemptPolicy,
     survivors_last: Vec<String>,
     /// Head of the job log after the newest certified round, or the job's end.
@@ -66,7 +66,7 @@ pub struct Coordinator {
     /// No further attempt begins for now: another job has its turn.
     on_hold: bool,
     /// Duration in milliseconds of the latest attempt without a dropout.
-    last_attempt: u64,
+    last_attempt_millis: u64,
 }
 
 enum Stage {
@@ -100,13 +100,13 @@ struct Attempt {
     /// Whether nodes may have charged for it.
     granted: bool,
     /// Nodes that left, gave up or were evicted. They receive no more messages of this attempt.
-    gone: NodeSet,
+    dropped: NodeSet,
     /// Nodes that left or gave up after the upload grant.
-    left: NodeSet,
+    left_after_grant: NodeSet,
     /// Nodes that missed a deadline.
     late: NodeSet,
     /// The state of upload scheduling.
-    turns: Turns,
+    turns: UploadTurns,
     /// Nodes that disconnected during their upload, each with its deadline for reconnecting.
     paused: BTreeMap<NodeIndex, u64>,
     /// The sum and the next state, once the sum is unmasked.
@@ -141,9 +141,9 @@ impl Coordinator {
     ) -> Result<(Self, Vec<Effect>), CoordinatorError> {
         let state = job.first_state(start)?;
         let mut new = Self::new(job, state, setup, now)?;
-        let body = tributary_job::json::of_manifest(new.manifest()).unwrap_or_default();
+        let body = tributary_job::json::manifest_to_value(new.manifest()).unwrap_or_default();
         let mut update = DurableUpdate::default();
-        new.record(&mut update, now, KIND_MANIFEST, body);
+        new.append_entry(&mut update, now, KIND_MANIFEST, body);
         let effects = vec![new.persist(update)];
         Ok((new, effects))
     }
@@ -154,7 +154,7 @@ impl Coordinator {
         let state = job.spool(state, &scratch);
         Ok(Self {
             config: config.with_scratch(scratch.clone()),
-            facts: None,
+            epoch_facts: None,
             members: vec![Member::default(); job.manifest().roster.len()],
             stage: Stage::Offering { deadline: now.millis + timeouts.gather },
             job,
@@ -168,14 +168,14 @@ impl Coordinator {
             epoch: 0,
             next_attempt: 0,
             last_failure: None,
-            spent: 0,
+            total_attempts: 0,
             attempt_policy: AttemptPolicy::default(),
             survivors_last: Vec::new(),
             checkpoint: None,
             draining: false,
             halted: None,
             on_hold: false,
-            last_attempt: 0,
+            last_attempt_millis: 0,
         })
     }
 
@@ -194,7 +194,7 @@ impl Coordinator {
     ) -> Result<Self, CoordinatorError> {
         let (state, certificate) = match certified {
             Some((state, certificate)) => {
-                let certified = job.certified(&state, &certificate);
+                let certified = job.read_certified_state(&state, &certificate);
                 let (state, certificate) =
                     certified.map_err(|e| CoordinatorError::Stored(e.to_string()))?;
                 (state, Some(certificate))
@@ -212,7 +212,7 @@ impl Coordinator {
             for member in &snapshot.epoch_members {
                 members.insert(NodeIndex(*member));
             }
-            new.facts = Some(EpochFacts {
+            new.epoch_facts = Some(EpochFacts {
                 epoch: snapshot.epoch,
                 transcript: Digest::from_hex(transcript).map_err(damaged)?,
                 coin: Digest::from_hex(coin).map_err(damaged)?,
@@ -225,7 +225,7 @@ impl Coordinator {
         }
         new.epoch = snapshot.epoch;
         new.next_attempt = snapshot.next_attempt;
-        new.spent = snapshot.spent;
+        new.total_attempts = snapshot.spent;
         new.attempt_policy = snapshot.attempt_policy;
         new.chain = Chain::resume(snapshot.head.clone());
         new.checkpoint = snapshot.checkpoint.clone();
@@ -317,20 +317,20 @@ impl Coordinator {
     pub fn handle(&mut self, now: Now, event: Event) -> Vec<Effect> {
         let mut effects = Vec::new();
         match event {
-            Event::Connected(node, resume) => self.connected(now, node, resume, &mut effects),
-            Event::Disconnected(node) => self.cut_off(now, node, &mut effects),
-            Event::Accepted(node) => self.accepted(now, node, &mut effects),
+            Event::Connected(node, resume) => self.on_connected(now, node, resume, &mut effects),
+            Event::Disconnected(node) => self.on_session_lost(now, node, &mut effects),
+            Event::Accepted(node) => self.on_accepted(now, node, &mut effects),
             Event::Refused(node, refusal, reason) => {
-                self.refused(now, node, refusal, reason, &mut effects);
+                self.on_refused(now, node, refusal, reason, &mut effects);
             }
-            Event::Secagg(node, frame) => self.secagg(now, node, &frame, &mut effects),
-            Event::Computing(node) => self.still_computing(now, node),
+            Event::Secagg(node, frame) => self.on_secagg_frame(now, node, &frame, &mut effects),
+            Event::Computing(node) => self.on_still_computing(now, node),
             Event::Reported { node, round, attempt, lacks_state, text } => {
                 // A missing state matters regardless of the attempt that the report refers to.
                 if lacks_state {
                     self.forget_state(node);
                 }
-                self.reported(now, node, (round, attempt), &text, &mut effects);
+                self.on_report(now, node, (round, attempt), &text, &mut effects);
             }
             Event::Cancelled(reason) => self.end(now, EndReason::Other, reason, &mut effects),
             Event::Tick => self.tick(now, &mut effects),
@@ -338,10 +338,16 @@ impl Coordinator {
         effects
     }
 
-    fn secagg(&mut self, now: Now, node: NodeIndex, frame: &[u8], effects: &mut Vec<Effect>) {
+    fn on_secagg_frame(
+        &mut self,
+        now: Now,
+        node: NodeIndex,
+        frame: &[u8],
+        effects: &mut Vec<Effect>,
+    ) {
         match &self.stage {
-            Stage::Keying { .. } => self.keying_frame(now, node, frame, effects),
-            Stage::Running(_) => self.round_frame(now, node, frame, effects),
+            Stage::Keying { .. } => self.on_keying_frame(now, node, frame, effects),
+            Stage::Running(_) => self.on_round_frame(now, node, frame, effects),
             // Late frames of an attempt that is over.
             _ => {}
         }
@@ -351,31 +357,31 @@ impl Coordinator {
         let late = |deadline: u64| now.millis >= deadline;
         match &mut self.stage {
             Stage::Offering { deadline } if late(*deadline) => {
-                if self.is_kept() {
+                if self.is_blocked_by_hold() {
                     return;
                 }
                 let absent = |m: &Member| !m.accepted && m.excluded.is_none();
                 let agencies = self.members_where(absent);
                 let missing = agencies.join(", ");
                 let text = format!("not every agency accepted in time; missing: {missing}");
-                let text = self.with_waits(&text);
+                let text = self.with_deferrals(&text);
                 self.end(now, EndReason::NotAccepted { agencies }, text, effects);
             }
             Stage::Keying { deadline, .. } if late(*deadline) => {
                 *deadline = now.millis + self.timeouts.step;
-                self.keying_deadline(now, effects);
+                self.on_keying_deadline(now, effects);
             }
-            Stage::Running(_) => self.round_tick(now, effects),
+            Stage::Running(_) => self.on_round_tick(now, effects),
             Stage::Waiting { deadline, .. } if late(*deadline) => {
                 // Ending is irreversible at every agency, so halt instead if even one claims to be ahead: the claim
                 // may be true.
-                if let Some(reason) = self.behind_more_than(0) {
+                if let Some(reason) = self.rollback_reason_above(0) {
                     return self.halt(reason, effects);
                 }
                 let agencies = self.members_where(|m| !m.connected);
                 let missing = agencies.join(", ");
                 let text = format!("too few agencies came back in time; missing: {missing}");
-                let text = self.with_waits(&text);
+                let text = self.with_deferrals(&text);
                 self.end(now, EndReason::AgenciesLost { agencies }, text, effects);
             }
             Stage::Waiting { not_before, .. } if late(*not_before) => {
@@ -393,8 +399,8 @@ impl Coordinator {
         self.stage = Stage::Ended { end: end.clone(), reason: reason.clone() };
         let mut update = DurableUpdate::default();
         let body = serde_json::json!({"complete": complete, "reason": reason,
-            "rounds": self.state.completed, "attempts": self.spent});
-        self.record(&mut update, now, KIND_END, body);
+            "rounds": self.state.completed, "attempts": self.total_attempts});
+        self.append_entry(&mut update, now, KIND_END, body);
         self.checkpoint = Some(self.chain.head().clone());
         update.finished = Some((complete, reason.clone()));
         update.end_reason = Some(end);
@@ -410,7 +416,7 @@ impl Coordinator {
     }
 
     /// Appends an entry to the job log. Bodies are plain JSON values, which always serialise.
-    fn record(
+    fn append_entry(
         &mut self,
         update: &mut DurableUpdate,
         now: Now,
@@ -419,18 +425,18 @@ impl Coordinator {
     ) {
         let identity = self.identity.clone();
         let sign = |bytes: &[u8]| identity.sign(bytes);
-        if let Ok(entry) = self.chain.append(&utc(now.unix), kind, body, sign) {
+        if let Ok(entry) = self.chain.append(&format_utc(now.unix), kind, body, sign) {
             update.entries.push(entry);
         }
     }
 
     fn persist(&self, mut update: DurableUpdate) -> Effect {
-        self.complete(&mut update);
+        self.complete_update(&mut update);
         Effect::Persist(Box::new(update))
     }
 
     /// Adds the snapshot, the progress and any checkpoint to an update.
-    fn complete(&self, update: &mut DurableUpdate) {
+    fn complete_update(&self, update: &mut DurableUpdate) {
         if update.certified.is_some() || update.finished.is_some() {
             update.checkpoint.clone_from(&self.checkpoint);
         }
@@ -439,12 +445,12 @@ impl Coordinator {
         let struck = members().filter(|(_, m)| m.strikes > 0);
         let snapshot = Snapshot {
             epoch: self.epoch,
-            transcript: self.facts.as_ref().map(|facts| facts.transcript.to_string()),
-            coin: self.facts.as_ref().map(|facts| facts.coin.to_string()),
+            transcript: self.epoch_facts.as_ref().map(|facts| facts.transcript.to_string()),
+            coin: self.epoch_facts.as_ref().map(|facts| facts.coin.to_string()),
             epoch_members: self.epoch_members().iter().map(|n| n.0).collect(),
             completed: self.state.completed,
             next_attempt: self.next_attempt,
-            spent: self.spent,
+            spent: self.total_attempts,
             attempt_policy: self.attempt_policy,
             head: self.chain.head().clone(),
             checkpoint: self.checkpoint.clone(),

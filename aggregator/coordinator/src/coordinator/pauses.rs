@@ -10,16 +10,16 @@ use super::{Coordinator, Stage};
 use crate::event::{Effect, Now, Resume};
 
 /// The step timeout divided by this is the time that an agency has to reconnect.
-const PART: u64 = 3;
+const RECONNECT_DIVISOR: u64 = 3;
 
 impl Coordinator {
     /// Handles a lost session. During its upload a node is paused instead of leaving the attempt.
-    pub(super) fn cut_off(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
-        let until = now.millis + self.timeouts.step / PART;
+    pub(super) fn on_session_lost(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
+        let until = now.millis + self.timeouts.step / RECONNECT_DIVISOR;
         if let Stage::Running(attempt) = &mut self.stage
             && attempt.round.phase() == ServerPhase::Uploading
             && attempt.round.waiting_for().contains(node)
-            && !attempt.gone.contains(node)
+            && !attempt.dropped.contains(node)
         {
             attempt.paused.entry(node).or_insert(until);
             if let Some(member) = self.member_mut(node) {
@@ -28,12 +28,12 @@ impl Coordinator {
             }
             return;
         }
-        self.disconnected(now, node, effects);
+        self.on_disconnected(now, node, effects);
     }
 
     /// Handles a paused node that reconnects. It resumes its upload if it still has the vector, and otherwise leaves
     /// the attempt.
-    pub(super) fn back_in_upload(
+    pub(super) fn resume_paused_upload(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -50,7 +50,7 @@ impl Coordinator {
         let chunk = attempt.round.upload_progress(node);
         let outputs = attempt.round.resume_upload(node);
         // A resumed upload gets the same time as a new one.
-        attempt.upload_moved(now, self.timeouts);
+        attempt.extend_upload_deadline(now, self.timeouts);
         let text = match chunk {
             Some(chunk) => {
                 format!("{} is back; its upload resumes at chunk {chunk}", self.name(node))
@@ -58,11 +58,11 @@ impl Coordinator {
             None => format!("{} is back and waits for its turn to upload", self.name(node)),
         };
         effects.push(Effect::Note(text));
-        self.round_outputs(now, outputs, effects);
+        self.apply_round_outputs(now, outputs, effects);
     }
 
     /// Removes nodes from the attempt whose time to reconnect has passed.
-    pub(super) fn end_pauses(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn expire_pauses(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &mut self.stage else { return };
         let uploading = attempt.round.phase() == ServerPhase::Uploading;
         let over = |until: &u64| !uploading || now.millis >= *until;

@@ -10,9 +10,9 @@ use tributary_secagg::{
 };
 use tributary_wire::reasons::EndReason;
 
-use super::{Attempt, Coordinator, Stage, Turns};
+use super::{Attempt, Coordinator, Stage, UploadTurns};
 use crate::attempts::NextAttempt;
-use crate::event::{Certified, DurableUpdate, Effect, Now};
+use crate::event::{CertifiedOutcome, DurableUpdate, Effect, Now};
 use crate::record::{AbortEntry, KIND_ABORT, KIND_ROUND, RoundEntry};
 
 impl Coordinator {
@@ -21,8 +21,11 @@ impl Coordinator {
         let round = self.state.completed;
         let Some(operation) = self.job.plan().next(self.state.outline()).cloned() else {
             let reason = match self.attempt_policy.empty_rounds() {
-                0 => self.why_over(),
-                empty => format!("{}; training rounds that stayed empty: {empty}", self.why_over()),
+                0 => self.completion_reason(),
+                empty => format!(
+                    "{}; training rounds that stayed empty: {empty}",
+                    self.completion_reason()
+                ),
             };
             return self.end(now, EndReason::Completed, reason, effects);
         };
@@ -35,23 +38,23 @@ impl Coordinator {
             return self.end(now, EndReason::Other, self.with_last_failure(&text), effects);
         }
         let plan = self.job.plan();
-        let most = plan.rounds + self.job.spare_attempts();
+        let max_total_attempts = plan.rounds + self.job.spare_attempts();
         // A job without noise spends no privacy budget, so the limit does not apply to it.
-        if self.spent >= most && plan.privacy.is_some() {
-            let text = format!("all {most} attempts of the plan are spent");
+        if self.total_attempts >= max_total_attempts && plan.privacy.is_some() {
+            let text = format!("all {max_total_attempts} attempts of the plan are spent");
             return self.end(now, EndReason::Other, text, effects);
         }
         let cohort = self.cohort();
         if cohort.len() < usize::from(self.job.plan().thresholds.u_min) {
-            return self.wait(now, effects);
+            return self.wait_for_agencies(now, effects);
         }
         if self.on_hold {
             self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
             return;
         }
-        let Some(facts) = self.facts.clone() else { return };
+        let Some(facts) = self.epoch_facts.clone() else { return };
         let attempt = self.next_attempt;
-        let repeated = self.spent.saturating_sub(round);
+        let repeated = self.total_attempts.saturating_sub(round);
         let next =
             NextAttempt { operation: &operation, number: attempt, cohort: cohort.len(), repeated };
         let AttemptPlan { kind, operation, params_hash } = match self
@@ -74,7 +77,7 @@ impl Coordinator {
             previous: self.certificate.as_ref().map_or(Digest::ZERO, ResultQc::digest),
         };
         let bytes = u64::from(view.vector_len) * u64::from(view.lane_bits.bits()) / 8;
-        let uploads = self.capacity.uploads_of(bytes);
+        let uploads = self.capacity.concurrent_uploads(bytes);
         let config = self.config.clone().with_uploads(uploads);
         let config = config.with_min_survivors(operation.min_survivors());
         let opened = ServerRound::open(&config, &facts, view, cohort.clone());
@@ -83,9 +86,9 @@ impl Coordinator {
             Err(fault) => return self.end(now, EndReason::Other, fault.to_string(), effects),
         };
         self.next_attempt += 1;
-        self.spent += u32::from(kind != AttemptKind::Empty);
+        self.total_attempts += u32::from(kind != AttemptKind::Empty);
         for member in &mut self.members {
-            member.benched = member.benched.saturating_sub(1);
+            member.suspended_attempts = member.suspended_attempts.saturating_sub(1);
         }
         let roster = self.job.roster().size();
         self.stage = Stage::Running(Box::new(Attempt {
@@ -99,16 +102,16 @@ impl Coordinator {
             deadline: now.millis + self.timeouts.train,
             bytes_up: 0,
             granted: false,
-            gone: NodeSet::new(roster),
-            left: NodeSet::new(roster),
+            dropped: NodeSet::new(roster),
+            left_after_grant: NodeSet::new(roster),
             late: NodeSet::new(roster),
-            turns: Turns::new(roster, uploads.get()),
+            turns: UploadTurns::new(roster, uploads.get()),
             paused: BTreeMap::new(),
             opened: None,
         }));
         self.persist_with_round(effects);
         self.bring_up_to_date(&cohort, effects);
-        self.round_outputs(now, outputs, effects);
+        self.apply_round_outputs(now, outputs, effects);
     }
 
     /// A reason to end the job, followed by why the last attempt failed, if this process saw it.
@@ -126,13 +129,13 @@ impl Coordinator {
             _ => None,
         });
         match newest.filter(|update| update.certified.is_some()) {
-            Some(update) => self.complete(update),
+            Some(update) => self.complete_update(update),
             None => effects.push(self.persist(DurableUpdate::default())),
         }
     }
 
     /// Describes why the job is complete.
-    fn why_over(&self) -> String {
+    fn completion_reason(&self) -> String {
         if self.job.plan().is_settled(self.state.outline()) {
             return "all rounds are certified but those that explain a gap between groups: the verdict on fairness left none"
                 .into();
@@ -142,8 +145,8 @@ impl Coordinator {
         }
         let (rules, evaluations) =
             (self.job.plan().rules, self.state.outline().evaluations.as_ref());
-        let stale = rules.zip(evaluations).map_or(0, |(rules, e)| rules.judge(&e.sums).stale);
-        let metric = rules.map_or("the metric", |rules| rules.measure());
+        let stale = rules.zip(evaluations).map_or(0, |(rules, e)| rules.evaluate(&e.sums).stale);
+        let metric = rules.map_or("the metric", |rules| rules.metric_name());
         let choice = self.job.plan().choice(self.state.outline());
         format!(
             "stopped early after {} of {} rounds: {metric} has not improved in {stale} evaluations; the \
@@ -154,7 +157,7 @@ impl Coordinator {
         )
     }
 
-    pub(super) fn round_frame(
+    pub(super) fn on_round_frame(
         &mut self,
         now: Now,
         node: NodeIndex,
@@ -166,7 +169,7 @@ impl Coordinator {
         if out {
             return;
         }
-        let takes_part = attempt.cohort.contains(node) && !attempt.gone.contains(node);
+        let takes_part = attempt.cohort.contains(node) && !attempt.dropped.contains(node);
         if takes_part {
             attempt.bytes_up += frame.len() as u64;
         }
@@ -177,7 +180,7 @@ impl Coordinator {
             Err(error) => {
                 let what = format!("sent a frame that cannot be read: {error}");
                 let fault = Fault::PeerMisbehaved { who: Party::Node(node), what };
-                return self.fault(now, node, &fault, effects);
+                return self.on_fault(now, node, &fault, effects);
             }
         };
         // Ignore messages from nodes outside the attempt.
@@ -193,16 +196,16 @@ impl Coordinator {
         let due = attempt.round.upload_progress(node);
         let handled = attempt.round.handle(node, message);
         if due.is_some() && attempt.round.upload_progress(node) != due {
-            attempt.chunk_taken(now, node, self.timeouts);
+            attempt.on_chunk_received(now, node, self.timeouts);
         }
         match handled {
-            Ok(outputs) => self.round_outputs(now, outputs, effects),
+            Ok(outputs) => self.apply_round_outputs(now, outputs, effects),
             Err(Fault::Stale { .. }) => {}
-            Err(fault) => self.fault(now, node, &fault, effects),
+            Err(fault) => self.on_fault(now, node, &fault, effects),
         }
     }
 
-    pub(super) fn round_outputs(
+    pub(super) fn apply_round_outputs(
         &mut self,
         now: Now,
         outputs: Vec<ServerOutput>,
@@ -214,23 +217,23 @@ impl Coordinator {
         // the start of the next.
         for output in &outputs {
             if let ServerOutput::Certified(qc) = output {
-                self.certified(now, qc.clone(), effects);
+                self.on_certified(now, qc.clone(), effects);
             }
         }
         let mut aborted = None;
         for output in outputs {
             match output {
                 ServerOutput::Send(..) | ServerOutput::SendAll(..) => self.send(output, effects),
-                ServerOutput::Opened { sum, .. } => self.opened(now, sum, effects),
+                ServerOutput::Opened { sum, .. } => self.on_sum_unmasked(now, sum, effects),
                 ServerOutput::Certified(_) => {}
                 ServerOutput::Aborted(abort) => aborted = Some(abort),
                 ServerOutput::Evicted { node, why, evidence } => {
-                    self.evicted(now, node, &why, evidence.as_ref(), effects);
+                    self.on_evicted(now, node, &why, evidence.as_ref(), effects);
                 }
             }
         }
         if let Some(abort) = aborted {
-            self.aborted(now, &abort, effects);
+            self.on_aborted(now, &abort, effects);
         } else if certified {
             self.begin_attempt(now, effects);
         }
@@ -240,7 +243,7 @@ impl Coordinator {
     pub(super) fn send(&self, output: ServerOutput, effects: &mut Vec<Effect>) {
         let (nodes, message) = match output {
             ServerOutput::Send(node, message) => {
-                (NodeSet::of(self.job.roster().size(), [node]), message)
+                (NodeSet::from_nodes(self.job.roster().size(), [node]), message)
             }
             ServerOutput::SendAll(nodes, message) => (nodes, message),
             _ => return,
@@ -256,7 +259,7 @@ impl Coordinator {
     }
 
     /// Handles the unmasked sum by computing the state that every survivor must reach.
-    fn opened(&mut self, now: Now, sum: PackedSum, effects: &mut Vec<Effect>) {
+    fn on_sum_unmasked(&mut self, now: Now, sum: PackedSum, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &self.stage else { return };
         let Some(survivors) = attempt.round.survivors().map(NodeSet::len) else { return };
         let summands = Summands { kind: attempt.kind, survivors };
@@ -266,14 +269,14 @@ impl Coordinator {
                 let hash = next.hash();
                 attempt.opened = Some((sum, next));
                 let outputs = attempt.round.provide_state(hash);
-                self.round_outputs(now, outputs, effects);
+                self.apply_round_outputs(now, outputs, effects);
             }
-            Err(StepError::Scratch(error)) => self.lose_state(&error, effects),
+            Err(StepError::Scratch(error)) => self.halt_on_scratch_error(&error, effects),
             Err(error) => self.end(now, EndReason::Other, error.to_string(), effects),
         }
     }
 
-    fn certified(&mut self, now: Now, qc: ResultQc, effects: &mut Vec<Effect>) {
+    fn on_certified(&mut self, now: Now, qc: ResultQc, effects: &mut Vec<Effect>) {
         let Some(attempt) = self.take_attempt(now) else { return };
         let survivors = attempt.round.survivors().cloned();
         let (Some((sum, next)), Some(survivors)) = (attempt.opened, survivors) else { return };
@@ -302,9 +305,9 @@ impl Coordinator {
             bytes_up: attempt.bytes_up,
             millis: now.millis.saturating_sub(attempt.started),
             late: self.names(&attempt.late),
-            gone: self.names(&attempt.left),
+            gone: self.names(&attempt.left_after_grant),
         };
-        self.suspend(&attempt.late.union(&attempt.left));
+        self.suspend(&attempt.late.union(&attempt.left_after_grant));
         self.attempt_policy.certified(attempt.kind, !entry.dropped.is_empty());
         if attempt.kind == AttemptKind::Empty {
             let text = format!("round {round} stays empty: its paid attempt was lost");
@@ -314,13 +317,13 @@ impl Coordinator {
         self.certificate = Some(qc);
         self.next_attempt = 0;
         self.survivors_last = entry.survivors.clone();
-        for node in survivors.iter().filter(|n| !attempt.gone.contains(*n)) {
+        for node in survivors.iter().filter(|n| !attempt.dropped.contains(*n)) {
             if let Some(member) = self.members.get_mut(usize::from(node.0)) {
                 member.resume.completed = Some(self.state.completed);
             }
         }
         let mut update = DurableUpdate {
-            certified: Some(Certified {
+            certified: Some(CertifiedOutcome {
                 round,
                 sum: sum.packed(),
                 state: self.state.bytes(),
@@ -328,26 +331,31 @@ impl Coordinator {
             }),
             ..DurableUpdate::default()
         };
-        self.record(&mut update, now, KIND_ROUND, serde_json::to_value(&entry).unwrap_or_default());
+        self.append_entry(
+            &mut update,
+            now,
+            KIND_ROUND,
+            serde_json::to_value(&entry).unwrap_or_default(),
+        );
         self.checkpoint = Some(self.chain.head().clone());
         effects.push(self.persist(update));
     }
 
-    fn aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
+    fn on_aborted(&mut self, now: Now, abort: &Abort, effects: &mut Vec<Effect>) {
         let Some(attempt) = self.take_attempt(now) else { return };
         // No node is charged before the upload grant.
         let is_empty = attempt.kind == AttemptKind::Empty;
         if !attempt.granted && !is_empty {
-            self.spent = self.spent.saturating_sub(1);
+            self.total_attempts = self.total_attempts.saturating_sub(1);
         }
         self.attempt_policy.aborted(attempt.kind, attempt.granted);
-        self.suspend(&attempt.late.union(&attempt.left));
+        self.suspend(&attempt.late.union(&attempt.left_after_grant));
         let entry = AbortEntry {
             round: self.state.completed,
             attempt: attempt.attempt,
             cohort: self.names(&attempt.cohort),
             late: self.names(&attempt.late),
-            gone: self.names(&attempt.left),
+            gone: self.names(&attempt.left_after_grant),
             reason: abort.to_string(),
             unpaid: (is_empty || !attempt.granted)
                 && self.job.plan().main().version.adapts_attempts(),
@@ -358,7 +366,12 @@ impl Coordinator {
             entry.round, entry.attempt, entry.reason
         )));
         let mut update = DurableUpdate::default();
-        self.record(&mut update, now, KIND_ABORT, serde_json::to_value(&entry).unwrap_or_default());
+        self.append_entry(
+            &mut update,
+            now,
+            KIND_ABORT,
+            serde_json::to_value(&entry).unwrap_or_default(),
+        );
         // Back off, because the outage that broke this attempt may break the next.
         let pause = (self.timeouts.step / 10) << attempt.attempt.min(4);
         let (deadline, not_before) = (now.millis + self.timeouts.rejoin, now.millis + pause);
@@ -372,8 +385,8 @@ impl Coordinator {
             Stage::Running(attempt) => {
                 // Ignore attempts with dropouts: waiting for a silent agency does not measure the job's work, and this
                 // duration is the time that other jobs get before its next turn.
-                if attempt.late.is_empty() && attempt.gone.is_empty() {
-                    self.last_attempt = now.millis.saturating_sub(attempt.started);
+                if attempt.late.is_empty() && attempt.dropped.is_empty() {
+                    self.last_attempt_millis = now.millis.saturating_sub(attempt.started);
                 }
                 Some(*attempt)
             }
@@ -407,21 +420,21 @@ impl Coordinator {
             let state =
                 match encoded.get_or_insert_with(|| self.state.bytes().to_vec().map(Bytes::from)) {
                     Ok(state) => state.clone(),
-                    Err(error) => return self.lose_state(error, effects),
+                    Err(error) => return self.halt_on_scratch_error(error, effects),
                 };
             effects.push(Effect::State { node, completed, state, certificate });
         }
     }
 
     /// Ends the job if too few agencies could ever take part again. Returns whether it did.
-    pub(super) fn end_with_too_few(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
+    pub(super) fn end_if_too_few(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
         let u_min = usize::from(self.job.plan().thresholds.u_min);
         let can_return = |n: &NodeIndex| self.member(*n).is_some_and(|m| m.excluded.is_none());
         if self.epoch_members().iter().filter(can_return).count() >= u_min {
             return false;
         }
         let mut text = format!("fewer than {u_min} agencies are left that could take part");
-        let out = self.who_is_out();
+        let out = self.describe_exclusions();
         if !out.is_empty() {
             text += &format!(" ({out})");
         }
@@ -429,20 +442,23 @@ impl Coordinator {
         true
     }
 
-    fn wait(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.end_with_too_few(now, effects) {
+    fn wait_for_agencies(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if self.end_if_too_few(now, effects) {
             return;
         }
         let u_min = self.job.plan().thresholds.u_min;
         // An agency that defers gets at least the time allowed for accepting an offer.
-        let people = self.members.iter().any(|m| m.not_yet.is_some());
-        let longest = self.timeouts.rejoin.max(if people { self.timeouts.gather } else { 0 });
-        let far = now.millis + self.timeouts.rejoin;
+        let has_deferrals = self.members.iter().any(|m| m.deferral.is_some());
+        let timeout =
+            self.timeouts.rejoin.max(if has_deferrals { self.timeouts.gather } else { 0 });
+        let rejoin_deadline = now.millis + self.timeouts.rejoin;
         let deadline = match self.stage {
             // No deadline was running until now.
-            Stage::Waiting { deadline: u64::MAX, .. } => now.millis + longest,
-            Stage::Waiting { deadline, .. } if !people || deadline > far => deadline,
-            _ => now.millis + longest,
+            Stage::Waiting { deadline: u64::MAX, .. } => now.millis + timeout,
+            Stage::Waiting { deadline, .. } if !has_deferrals || deadline > rejoin_deadline => {
+                deadline
+            }
+            _ => now.millis + timeout,
         };
         self.stage = Stage::Waiting { deadline, not_before: now.millis + self.timeouts.step };
         // This includes agencies that are connected but defer the job.

@@ -7,7 +7,7 @@ use tributary_wire::reasons::{EndReason, PauseReason};
 
 use super::members::Member;
 use super::{Coordinator, Stage};
-use crate::precedence::{Claim, FIRST};
+use crate::precedence::{Claim, FIRST_RANK};
 use crate::progress::{JobPhase, Progress};
 
 impl Coordinator {
@@ -55,7 +55,7 @@ impl Coordinator {
             attempt,
             waiting_for,
             missing: self.missing(),
-            asked: self.asked(),
+            asked: self.unanswered(),
             sits_out: self.sits_out(),
             deferrals: Some(if waits_for_agencies { self.deferrals() } else { Vec::new() }),
             survivors_last: self.survivors_last.clone(),
@@ -84,7 +84,7 @@ impl Coordinator {
             Stage::Waiting { .. } => {
                 let agencies = self.members_where(is_absent);
                 // After a restart, connected agencies need a moment to answer the offer again.
-                let is_asked = |m: &Member| m.connected && m.not_yet.is_none();
+                let is_asked = |m: &Member| m.connected && m.deferral.is_none();
                 let all_asked = self.members.iter().all(|m| !is_absent(m) || is_asked(m));
                 if all_asked && !agencies.is_empty() {
                     PauseReason::NotAccepted { agencies }
@@ -97,15 +97,15 @@ impl Coordinator {
 
     /// The rank for this job's offers, given that of its position in the queue; `None` once it is past the offer.
     pub fn offer_rank(&self, in_queue: u64) -> Option<u64> {
-        let is_ranked = self.is_offered() && !self.job.spec().is_question();
-        is_ranked.then_some(if self.epoch > 0 { FIRST } else { in_queue })
+        let is_ranked = self.is_offered() && !self.job.spec().is_query();
+        is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { in_queue })
     }
 
     /// What this job holds at its agencies and what it waits for there, given the rank of its position in the queue.
     pub fn claim(&self, in_queue: u64) -> Claim {
         let is_offered = self.is_offered();
         Claim {
-            order: (self.offer_rank(in_queue).unwrap_or(FIRST), self.job.hash().0),
+            order: (self.offer_rank(in_queue).unwrap_or(FIRST_RANK), self.job.hash().0),
             agencies: self.job.spec().agencies.clone(),
             has_begun: !is_offered,
             accepted: self.members_where(|m| is_offered && m.accepted),
@@ -116,9 +116,11 @@ impl Coordinator {
     fn describe(&self, pause: &PauseReason) -> String {
         match pause {
             PauseReason::Turn => "waits for its turn beside another job".to_owned(),
-            PauseReason::NotAccepted { .. } => self.with_waits("agencies look at the offer"),
+            PauseReason::NotAccepted { .. } => self.with_deferrals("agencies look at the offer"),
             PauseReason::AgenciesBusy { .. } => "waits for a free slot at busy agencies".to_owned(),
-            PauseReason::TooFewAgencies { .. } => self.with_waits("too few agencies are available"),
+            PauseReason::TooFewAgencies { .. } => {
+                self.with_deferrals("too few agencies are available")
+            }
             PauseReason::NextAttempt => "the next attempt is about to begin".to_owned(),
             PauseReason::Handover => {
                 "its process is stopping or handing it over to another".to_owned()

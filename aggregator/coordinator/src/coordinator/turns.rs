@@ -11,48 +11,48 @@ use super::{Attempt, Coordinator, Stage};
 use crate::event::{Effect, Now, Timeouts};
 
 /// One batch of uploads may take at most this multiple of the training timeout.
-const PATIENCE: u64 = 20;
+const MAX_TIMEOUT_FACTOR: u64 = 20;
 
 /// Maximum number of additional upload turns per planned one. An attempt therefore keeps at most
 /// `1 + EXTRA_TURNS_FACTOR` times [`crate::Capacity::uploads`] unfinished uploads in scratch space, however many nodes
 /// stall.
-const EXTRA: usize = 2;
+const EXTRA_TURNS_FACTOR: usize = 2;
 
 /// The upload turns of one attempt.
-pub(super) struct Turns {
+pub(super) struct UploadTurns {
     /// The number of concurrent uploads if none stalls.
     uploads: usize,
     /// The time at which each node's turn began or its upload last progressed. Entries are never removed.
-    moved: BTreeMap<NodeIndex, u64>,
+    last_progress: BTreeMap<NodeIndex, u64>,
     /// Nodes that have stalled. A second stall of the same node admits no further upload.
     stalled: NodeSet,
     /// The number of additional turns granted so far.
     extra: usize,
 }
 
-impl Turns {
+impl UploadTurns {
     pub(super) fn new(roster: u16, uploads: usize) -> Self {
-        Self { uploads, moved: BTreeMap::new(), stalled: NodeSet::new(roster), extra: 0 }
+        Self { uploads, last_progress: BTreeMap::new(), stalled: NodeSet::new(roster), extra: 0 }
     }
 
     /// Notes the nodes with a turn; true if a turn began.
-    fn began(&mut self, now: u64, turns: &NodeSet) -> bool {
-        let known = self.moved.len();
+    fn record_started(&mut self, now: u64, turns: &NodeSet) -> bool {
+        let known = self.last_progress.len();
         for node in turns.iter() {
-            self.moved.entry(node).or_insert(now);
+            self.last_progress.entry(node).or_insert(now);
         }
-        self.moved.len() > known
+        self.last_progress.len() > known
     }
 
     /// Marks the nodes without progress for `stall_timeout` as stalled, and returns the number of additional turns to
     /// grant.
-    fn stall(&mut self, now: u64, turns: &NodeSet, patience: u64) -> usize {
+    fn mark_stalled(&mut self, now: u64, turns: &NodeSet, stall_timeout: u64) -> usize {
         let mut more = 0;
         for node in turns.iter() {
-            let moved = self.moved.get(&node).copied().unwrap_or(now);
-            if now >= moved.saturating_add(patience)
+            let last_progress = self.last_progress.get(&node).copied().unwrap_or(now);
+            if now >= last_progress.saturating_add(stall_timeout)
                 && self.stalled.insert(node)
-                && self.extra < EXTRA.saturating_mul(self.uploads)
+                && self.extra < EXTRA_TURNS_FACTOR.saturating_mul(self.uploads)
             {
                 self.extra += 1;
                 more += 1;
@@ -65,17 +65,17 @@ impl Turns {
 impl Attempt {
     /// Restarts the training timeout after upload progress, up to a hard limit that grows with the number of upload
     /// batches.
-    pub(super) fn upload_moved(&mut self, now: Now, timeouts: Timeouts) {
+    pub(super) fn extend_upload_deadline(&mut self, now: Now, timeouts: Timeouts) {
         let batches = self.cohort.len().div_ceil(self.turns.uploads.max(1)) as u64;
-        let most = timeouts.train.saturating_mul(PATIENCE).saturating_mul(batches);
-        let far = self.phase_started.saturating_add(most);
-        self.deadline = far.min(now.millis.saturating_add(timeouts.train));
+        let max_millis = timeouts.train.saturating_mul(MAX_TIMEOUT_FACTOR).saturating_mul(batches);
+        let hard_limit = self.phase_started.saturating_add(max_millis);
+        self.deadline = hard_limit.min(now.millis.saturating_add(timeouts.train));
     }
 
     /// Records progress of a node's upload.
-    pub(super) fn chunk_taken(&mut self, now: Now, node: NodeIndex, timeouts: Timeouts) {
-        self.turns.moved.insert(node, now.millis);
-        self.upload_moved(now, timeouts);
+    pub(super) fn on_chunk_received(&mut self, now: Now, node: NodeIndex, timeouts: Timeouts) {
+        self.turns.last_progress.insert(node, now.millis);
+        self.extend_upload_deadline(now, timeouts);
     }
 
     /// Restarts the deadline when a protocol phase or an upload turn begins.
@@ -94,9 +94,9 @@ impl Attempt {
         }
         match phase {
             ServerPhase::Uploading => {
-                let turns = self.round.holding_up();
-                if self.turns.began(now.millis, &turns) {
-                    self.upload_moved(now, timeouts);
+                let turns = self.round.blocking_nodes();
+                if self.turns.record_started(now.millis, &turns) {
+                    self.extend_upload_deadline(now, timeouts);
                 }
             }
             // Once a quorum has signed, the remaining nodes get as long again as it took, at least one step, instead
@@ -104,7 +104,7 @@ impl Attempt {
             ServerPhase::Certifying => {
                 let nobody = || NodeSet::new(self.cohort.roster_size());
                 let survivors = self.round.survivors().cloned().unwrap_or_else(nobody);
-                let left = self.round.waiting_for().union(&self.gone);
+                let left = self.round.waiting_for().union(&self.dropped);
                 if survivors.difference(&left).len() >= usize::from(quorum) {
                     let took = now.millis.saturating_sub(self.phase_started);
                     let rest = took.max(timeouts.step);
@@ -125,35 +125,38 @@ impl Coordinator {
         }
     }
 
-    /// A node that the attempt waits for says that it is still computing. The phase gets the time for training again, up to
-    /// [`PATIENCE`] times in all, so that a node cannot hold up a round for longer than a slow upload could.
-    pub(super) fn still_computing(&mut self, now: Now, node: NodeIndex) {
+    /// A node that the attempt waits for says that it is still computing. The phase gets the time for training again,
+    /// up to [`MAX_TIMEOUT_FACTOR`] times in all, so that a node cannot hold up a round for longer than a slow upload
+    /// could.
+    pub(super) fn on_still_computing(&mut self, now: Now, node: NodeIndex) {
         let train = self.timeouts.train;
         let Stage::Running(attempt) = &mut self.stage else { return };
-        let is_awaited = attempt.round.waiting_for().contains(node) && !attempt.gone.contains(node);
+        let is_awaited =
+            attempt.round.waiting_for().contains(node) && !attempt.dropped.contains(node);
         if is_awaited && attempt.phase == ServerPhase::Training {
-            let limit = attempt.phase_started.saturating_add(train.saturating_mul(PATIENCE));
+            let limit =
+                attempt.phase_started.saturating_add(train.saturating_mul(MAX_TIMEOUT_FACTOR));
             attempt.deadline = attempt.deadline.max(limit.min(now.millis.saturating_add(train)));
         }
     }
 
     /// Checks the running attempt for an expired deadline and for stalled uploads.
-    pub(super) fn round_tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.end_pauses(now, effects);
+    pub(super) fn on_round_tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.expire_pauses(now, effects);
         let step = self.timeouts.step;
         let Stage::Running(attempt) = &mut self.stage else { return };
         let outputs = if now.millis >= attempt.deadline {
             attempt.deadline = now.millis.saturating_add(step);
             // A node that never had an upload turn is not late.
-            attempt.late = attempt.late.union(&attempt.round.holding_up());
+            attempt.late = attempt.late.union(&attempt.round.blocking_nodes());
             attempt.round.deadline()
         } else if attempt.phase == ServerPhase::Uploading {
-            let turns = attempt.round.holding_up();
-            let more = attempt.turns.stall(now.millis, &turns, step / 4);
+            let turns = attempt.round.blocking_nodes();
+            let more = attempt.turns.mark_stalled(now.millis, &turns, step / 4);
             (0..more).flat_map(|_| attempt.round.widen_uploads()).collect()
         } else {
             return;
         };
-        self.round_outputs(now, outputs, effects);
+        self.apply_round_outputs(now, outputs, effects);
     }
 }

@@ -17,7 +17,7 @@ use tributary_coordinator::{
 };
 use tributary_job::manifest::{MANIFEST_VERSION, RosterEntry};
 use tributary_job::{
-    AttemptKind, AttemptPlan, Job, JobSpec, Manifest, ModelState, Origin, Start, StartModel,
+    AttemptKind, AttemptPlan, Job, JobSpec, Manifest, ModelState, Predecessor, Start, StartModel,
     Summands,
 };
 use tributary_secagg::{
@@ -121,7 +121,7 @@ pub struct Federation {
     /// The nodes that were sent that model.
     pub started: Vec<NodeIndex>,
     /// The nodes that were notified of the job's end.
-    pub told_end: Vec<NodeIndex>,
+    pub notified_of_end: Vec<NodeIndex>,
     pub now: Now,
     queue: VecDeque<Event>,
     rng: ChaCha20Rng,
@@ -134,47 +134,47 @@ impl Federation {
 
     /// Creates a federation whose model has these hidden layer widths.
     pub fn with_hidden(hidden: &str) -> Self {
-        Self::of(&JOB.replace("hidden = []", &format!("hidden = {hidden}")))
+        Self::from_job_file(&JOB.replace("hidden = []", &format!("hidden = {hidden}")))
     }
 
     /// Creates a federation with `lines` appended to the job file.
     pub fn with_lines(lines: &str) -> Self {
-        Self::of(&format!("{JOB}{lines}"))
+        Self::from_job_file(&format!("{JOB}{lines}"))
     }
 
     /// A job of the newest version.
     pub fn newest() -> Self {
-        Self::of_version(JOB, MANIFEST_VERSION)
+        Self::with_version(JOB, MANIFEST_VERSION)
     }
 
     /// A job with noise and so many training rounds, with these lines at the end of its last section.
     pub fn with_noise(rounds: u32, lines: &str) -> Self {
         let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
         let job = job.replace("rounds = 3", &format!("rounds = {rounds}"));
-        Self::of_version(&format!("{job}{lines}"), MANIFEST_VERSION)
+        Self::with_version(&format!("{job}{lines}"), MANIFEST_VERSION)
     }
 
     /// Creates a federation that runs a query job.
-    pub fn asking() -> Self {
-        Self::of_version(QUESTION, MANIFEST_VERSION)
+    pub fn for_query() -> Self {
+        Self::with_version(QUESTION, MANIFEST_VERSION)
     }
 
     // In later manifest versions a job without noise waits for all agencies, but most tests need dropouts.
-    fn of(job: &str) -> Self {
-        Self::of_version(job, 1)
+    fn from_job_file(job: &str) -> Self {
+        Self::with_version(job, 1)
     }
 
-    fn of_version(job: &str, version: u32) -> Self {
-        Self::begun(job, version, None)
+    fn with_version(job: &str, version: u32) -> Self {
+        Self::create(job, version, None)
     }
 
     /// Creates a job, with a new seed and new keys, that continues the current model of `from`.
-    pub fn going_on(from: &Self) -> Self {
+    pub fn continuing(from: &Self) -> Self {
         let job = JOB.replace("rounds = 3", "rounds = 3\nseed = 9");
-        Self::begun(&job, MANIFEST_VERSION, Some(from))
+        Self::create(&job, MANIFEST_VERSION, Some(from))
     }
 
-    fn begun(job: &str, version: u32, from: Option<&Self>) -> Self {
+    fn create(job: &str, version: u32, from: Option<&Self>) -> Self {
         let identity = Arc::new(Identity::generate().unwrap());
         let keys: Vec<_> = (0..5).map(|_| Arc::new(Identity::generate().unwrap())).collect();
         let spec = JobSpec::from_toml(job).unwrap();
@@ -188,10 +188,11 @@ impl Federation {
             (
                 &old.job,
                 coordinator.certificate().unwrap().encode(),
-                coordinator.state().whole().unwrap(),
+                coordinator.state().load().unwrap(),
             )
         });
-        let start = certified.as_ref().map(|(old, qc, _)| Start::of(old, qc).unwrap());
+        let start =
+            certified.as_ref().map(|(old, qc, _)| Start::from_certificate(old, qc).unwrap());
         let job = Job::new(Manifest {
             version,
             roster: roster.collect(),
@@ -202,7 +203,7 @@ impl Federation {
         })
         .unwrap();
         let start = certified.map(|(old, qc, state)| {
-            let origin = Origin::of(job.manifest(), old.text().as_bytes(), &qc).unwrap();
+            let origin = Predecessor::verify(job.manifest(), old.text().as_bytes(), &qc).unwrap();
             origin.model(&state.encode()).unwrap()
         });
         let node = |(i, identity)| Node {
@@ -237,7 +238,7 @@ impl Federation {
             states: Vec::new(),
             start,
             started: Vec::new(),
-            told_end: Vec::new(),
+            notified_of_end: Vec::new(),
             now,
             queue: VecDeque::new(),
             rng: ChaCha20Rng::seed_from_u64(1),
@@ -262,7 +263,7 @@ impl Federation {
     }
 
     /// A new session of a node that has kept its masked vector; what was on its way is lost.
-    pub fn come_back(&mut self, i: usize) {
+    pub fn reconnect(&mut self, i: usize) {
         let node = &mut self.nodes[i];
         node.held.clear();
         let Keys::Ready(keys) = &node.keys else { panic!("it has no keys") };
@@ -344,15 +345,15 @@ impl Federation {
     }
 
     /// Advances the clock and handles all resulting events.
-    pub fn pass(&mut self, millis: u64) {
+    pub fn advance_clock(&mut self, millis: u64) {
         self.now.millis += millis;
         self.event(Event::Tick);
         self.run(100_000);
     }
 
     /// Releases the job's hold.
-    pub fn go_on(&mut self) {
-        let effects = self.coordinator.go_on(self.now);
+    pub fn release_hold(&mut self) {
+        let effects = self.coordinator.release_hold(self.now);
         self.carry_out(effects);
     }
 
@@ -408,7 +409,8 @@ impl Federation {
                 Effect::State { node, state, certificate, .. } => {
                     self.states.push((node, state.clone()));
                     let node = &mut self.nodes[usize::from(node.0)];
-                    let (state, certificate) = self.job.certified(&state, &certificate).unwrap();
+                    let (state, certificate) =
+                        self.job.read_certified_state(&state, &certificate).unwrap();
                     (node.state, node.certificate) = (state, Some(certificate));
                 }
                 Effect::Start(n) => {
@@ -418,7 +420,7 @@ impl Federation {
                 }
                 Effect::Finished { complete, reason } => self.finished = Some((complete, reason)),
                 Effect::Note(text) => self.notes.push(text),
-                Effect::End { node, .. } => self.told_end.push(node),
+                Effect::End { node, .. } => self.notified_of_end.push(node),
                 Effect::Idle(..) => {}
                 Effect::Disconnect(n, _) => self.nodes[usize::from(n.0)].online = false,
             }

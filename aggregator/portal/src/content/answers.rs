@@ -2,27 +2,27 @@
 
 use axum::http::StatusCode;
 use maud::html;
-use tributary_control_plane::audit::Act;
+use tributary_control_plane::audit::AuditEvent;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::StoredJob;
 use tributary_control_plane::models::export;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
-use tributary_control_plane::query::{Answered, mixed_units};
+use tributary_control_plane::query::{VerifiedAnswer, mixed_units};
 use tributary_control_plane::studies;
 use tributary_job::JobSpec;
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;
 use tributary_store::Store;
 
-use crate::request::page_content::Problem;
-use crate::request::turns::in_turn;
+use crate::request::page_content::ErrorPage;
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// An answer, and what an attempt has cost each agency.
-pub struct Given {
+pub struct LoadedAnswer {
     /// The answer.
-    pub answered: Answered,
+    pub verified: VerifiedAnswer,
     /// The cost.
     pub cost: Option<Cost>,
     /// Warnings about columns with mixed units.
@@ -33,13 +33,13 @@ pub struct Given {
 ///
 /// # Errors
 /// If it trains a model, or is damaged.
-pub fn question(job: &StoredJob) -> Result<&JobSpec, Problem> {
+pub fn query_spec(job: &StoredJob) -> Result<&JobSpec, ErrorPage> {
     let spec = job.spec().map_err(OperationError::from)?;
-    spec.is_question().then_some(spec).ok_or_else(|| {
+    spec.is_query().then_some(spec).ok_or_else(|| {
         let main = html! {
             p { "This job is not a query; it trains a model: " a href={ "/jobs/" (job.id) } { "see its status" } "." }
         };
-        Problem::saying(StatusCode::NOT_FOUND, "There is no answer", main)
+        ErrorPage::with_content(StatusCode::NOT_FOUND, "There is no answer", main)
     })
 }
 
@@ -47,27 +47,31 @@ pub fn question(job: &StoredJob) -> Result<&JobSpec, Problem> {
 ///
 /// # Errors
 /// If the evidence fails verification, or from the store.
-pub async fn give(visitor: &Visitor, job: StoredJob, entries: &[Entry]) -> Result<Given, Problem> {
+pub async fn load_answer(
+    visitor: &Visitor,
+    job: StoredJob,
+    entries: &[Entry],
+) -> Result<LoadedAnswer, ErrorPage> {
     let store = visitor.portal.store.clone();
-    studies::check_results(&store, &job, visitor.person()?.0).await?;
+    studies::check_results(&store, &job, visitor.require_member()?.0).await?;
     let (key, id) = (visitor.portal.identity.verifying_key(), job.id.clone());
-    let read = in_turn(async move { read(&store, &job, &key).await }).await?;
-    let (answered, cost) = read.map_err(|error| {
+    let read = run_throttled(async move { read(&store, &job, &key).await }).await?;
+    let (verified, cost) = read.map_err(|error| {
         tracing::error!(job = %id, "no answer: {error:#}");
-        Problem::new(StatusCode::CONFLICT, "There is no answer", &format!("{error:#}"))
+        ErrorPage::new(StatusCode::CONFLICT, "There is no answer", &format!("{error:#}"))
     })?;
-    visitor.note(Act::EvidenceGiven { job: id }).await?;
-    let warnings = mixed_units(answered.spec(), entries);
-    Ok(Given { answered, cost, warnings })
+    visitor.log_event(AuditEvent::EvidenceGiven { job: id }).await?;
+    let warnings = mixed_units(verified.spec(), entries);
+    Ok(LoadedAnswer { verified, cost, warnings })
 }
 
 async fn read(
     store: &Store,
     job: &StoredJob,
     key: &VerifyingKey,
-) -> anyhow::Result<(Answered, Option<Cost>)> {
+) -> anyhow::Result<(VerifiedAnswer, Option<Cost>)> {
     let files = export::evidence(store, job).await?;
-    let answered = Answered::receive(FileReceiver::new(files.stream()), &job.id, key).await?;
-    let cost = answered.cost()?;
-    Ok((answered, cost))
+    let verified = VerifiedAnswer::receive(FileReceiver::new(files.stream()), &job.id, key).await?;
+    let cost = verified.cost()?;
+    Ok((verified, cost))
 }

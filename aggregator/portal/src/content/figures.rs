@@ -10,14 +10,14 @@ use tributary_job::EvaluationPoint;
 use tributary_job::{Operation, Plan};
 use tributary_store::Store;
 
-use super::records::{Records, Verified};
+use super::job_log_cache::{JobLogCache, VerifiedLog};
 
 /// The number of recent rounds over which the round duration is averaged.
-const PACE: usize = 20;
+const RECENT_ROUNDS: usize = 20;
 
 /// The metrics on a job's page.
 #[derive(Debug, Default)]
-pub struct Figures {
+pub struct JobFigures {
     /// The maximum epsilon, including all spare attempts. `None` for a job without noise.
     pub reserved: Option<Epsilon>,
     /// The cumulative epsilon after each logged round.
@@ -27,28 +27,35 @@ pub struct Figures {
     /// Warnings about columns without a measurable variance and counts that may have been truncated.
     pub remarks: BTreeSet<String>,
     /// The number of sums to which each agency has contributed.
-    pub took_part: BTreeMap<String, u32>,
+    pub rounds_by_agency: BTreeMap<String, u32>,
     /// The mean duration of the recent rounds, in milliseconds.
-    pub pace: Option<u64>,
+    pub mean_round_millis: Option<u64>,
 }
 
-impl Figures {
+impl JobFigures {
     /// Loads a job's current metrics. Before the job has a manifest, only the planned cost is available.
     ///
     /// # Errors
     /// If what is stored cannot be read, or from the store.
-    pub async fn of(store: &Store, records: &Records, job: &StoredJob) -> anyhow::Result<Self> {
+    pub async fn load(
+        store: &Store,
+        job_logs: &JobLogCache,
+        job: &StoredJob,
+    ) -> anyhow::Result<Self> {
         tributary_control_plane::jobs::archived::require_data(job)?;
         let Some(manifest) = &job.manifest else {
-            return Self::planned(&submission::rehearse(job.spec()?, job.from_job.is_some())?);
+            return Self::planned(&submission::provisional_plan(
+                job.spec()?,
+                job.from_job.is_some(),
+            )?);
         };
         let planned = tributary_job::Job::from_canonical(manifest)?;
         let plan = planned.plan();
         // Skip training sums, which are as large as the model and yield no remarks, and fairness sums, which not every
         // viewer of the job may see.
-        let is_meant = |kind: Operation| !kind.trains() && !kind.compares_groups();
-        let sums = published_sums::published(store, &job.id, plan, is_meant).await?;
-        let figures = |Verified { reader, spent, .. }: &Verified| {
+        let is_selected = |kind: Operation| !kind.is_training() && !kind.compares_groups();
+        let sums = published_sums::load_sums(store, &job.id, plan, is_selected).await?;
+        let figures = |VerifiedLog { reader, spent, .. }: &VerifiedLog| {
             let rounds = reader.record().rounds.iter().map(|one| &one.entry);
             let summands: BTreeMap<u32, _> =
                 rounds.map(|entry| (entry.round, entry.summands())).collect();
@@ -61,21 +68,26 @@ impl Figures {
                 ))
             };
             let rounds = &reader.record().rounds;
-            let mut took_part: BTreeMap<&str, u32> = BTreeMap::new();
+            let mut rounds_by_agency: BTreeMap<&str, u32> = BTreeMap::new();
             for agency in rounds.iter().flat_map(|one| &one.entry.survivors) {
-                *took_part.entry(agency).or_default() += 1;
+                *rounds_by_agency.entry(agency).or_default() += 1;
             }
             let empty_rounds = reader.record().remark_on_empty_rounds(plan);
-            let last = rounds.iter().rev().take(PACE).map(|one| one.entry.millis);
+            let last = rounds.iter().rev().take(RECENT_ROUNDS).map(|one| one.entry.millis);
             Self {
                 spent: spent.clone(),
                 remarks: sums.iter().filter_map(remarks).flatten().chain(empty_rounds).collect(),
-                took_part: took_part.into_iter().map(|(name, n)| (name.to_owned(), n)).collect(),
-                pace: last.fold(0, u64::saturating_add).checked_div(rounds.len().min(PACE) as u64),
+                rounds_by_agency: rounds_by_agency
+                    .into_iter()
+                    .map(|(name, n)| (name.to_owned(), n))
+                    .collect(),
+                mean_round_millis: last
+                    .fold(0, u64::saturating_add)
+                    .checked_div(rounds.len().min(RECENT_ROUNDS) as u64),
                 ..Self::default()
             }
         };
-        let by_record = records.with(store, (&job.id, &planned), figures).await?;
+        let by_record = job_logs.with_log(store, (&job.id, &planned), figures).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
         let reserved = plan.epsilon()?;
         Ok(Self { reserved, evaluations: planned.evaluation_points(sums), ..by_record })
@@ -158,12 +170,12 @@ pub(crate) mod tests {
         begun(&store, "runs", JobState::Training).await;
         let figures = async |id: &str| {
             let job = store.job(id).await.unwrap().unwrap();
-            Figures::of(&store, &Records::default(), &StoredJob::new(job)).await.unwrap()
+            JobFigures::load(&store, &JobLogCache::default(), &StoredJob::new(job)).await.unwrap()
         };
         let (waits, runs) = (figures("waits").await, figures("runs").await);
         assert!(waits.spent.is_empty() && waits.reserved.unwrap().epsilon <= 2.0);
         let (spent, reserved) = (&runs.spent, runs.reserved.unwrap().epsilon);
-        assert_eq!((spent.len(), runs.pace), (2, Some(0)));
+        assert_eq!((spent.len(), runs.mean_round_millis), (2, Some(0)));
         assert!(0.0 < spent[0] && spent[0] < spent[1] && spent[1] < reserved, "{spent:?}");
     }
 }

@@ -1,11 +1,11 @@
 //! The data that pages show and the forms that they accept, apart from their HTML layout.
 
 pub(crate) mod answers;
-pub(crate) mod asking;
 pub(crate) mod charts;
-pub(crate) mod draft;
 pub(crate) mod figures;
+pub(crate) mod job_log_cache;
 pub(crate) mod operations;
 pub(crate) mod overview;
-pub(crate) mod records;
+pub(crate) mod query_form;
+pub(crate) mod study_form;
 pub(crate) mod training;

@@ -16,7 +16,7 @@ use tributary_control_plane::view::View;
 use tributary_daemon::data_dir::disk;
 use tributary_store::access::accounts::Account;
 use tributary_store::access::details::PersonDetails;
-use tributary_store::{Connected, JobState, Outage, Process, Store};
+use tributary_store::{ConnectedAgency, JobState, Outage, Process, Store};
 use tributary_wire::control::AgencyReport;
 
 use crate::Portal;
@@ -48,7 +48,7 @@ pub struct AgencyState {
     /// Its name, key and newest valid certificate.
     pub report: AgencyReport,
     /// Its node's open session.
-    pub session: Option<Connected>,
+    pub session: Option<ConnectedAgency>,
     /// The time since which the node has stayed disconnected because its budget ledger is outdated, in Unix seconds.
     pub away_since: Option<i64>,
     /// The newest manifest version that its node understood when it last connected.
@@ -91,13 +91,15 @@ impl Operations {
     pub async fn read(portal: &Portal, view: &View, now: i64) -> Result<Self, OperationError> {
         let store = &portal.store;
         let processes = if store.is_shared() { store.processes().await? } else { Vec::new() };
-        let listed = job_list::listed(view).await?;
+        let listed = job_list::list_jobs(view).await?;
         let is_open = |state| matches!(state, JobState::Waiting | JobState::Training);
         let open: Vec<_> = listed.iter().filter(|job| is_open(job.state)).collect();
         let open_jobs = job_list::with_statuses(view, &open).await?;
         let mut faults: Vec<String> = store.outages().await?.iter().map(outage_text).collect();
         if faults.is_empty() {
-            faults.extend(disk::problem(portal.data_dir.path()).map(|fault| fault.to_string()));
+            faults.extend(
+                disk::find_write_problem(portal.data_dir.path()).map(|fault| fault.to_string()),
+            );
         }
         faults.extend(cluster_warnings(&processes));
         let mut certificates =
@@ -123,9 +125,9 @@ fn outage_text(Outage { process, problem, .. }: &Outage) -> String {
 async fn read_agencies(store: &Store) -> Result<Vec<AgencyState>, OperationError> {
     let sessions = store.connected().await?.into_iter();
     let mut sessions: BTreeMap<_, _> = sessions.map(|one| (one.agency.clone(), one)).collect();
-    let (away, versions) = (store.away().await?, store.manifest_versions().await?);
+    let (away, versions) = (store.outdated_ledgers().await?, store.manifest_versions().await?);
     let mut datasets = BTreeMap::<String, Vec<String>>::new();
-    for offer in store.offered().await? {
+    for offer in store.offered_datasets().await? {
         datasets.entry(offer.agency).or_default().push(offer.dataset);
     }
     let state = |report: AgencyReport| {
@@ -174,7 +176,8 @@ async fn read_people(portal: &Portal, store: &Store) -> Result<Vec<PersonState>,
 
 /// The first known full name and organisation. An account from before an upgrade has only its display name.
 fn describe(details: &[&PersonDetails], account: Option<&Account>) -> String {
-    let names = details.iter().map(|one| &one.full_name).chain(account.map(|one| &one.shown));
+    let names =
+        details.iter().map(|one| &one.full_name).chain(account.map(|one| &one.display_name));
     let name = names.map(String::as_str).find(|name| !name.is_empty());
     let organisation =
         details.iter().map(|one| one.organisation.as_str()).find(|name| !name.is_empty());

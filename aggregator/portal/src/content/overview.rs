@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::identity::agencies;
-use tributary_control_plane::jobs::job_list::{self, Found, JobFilter};
+use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_control_plane::studies::{self, StudyStatus};
@@ -20,21 +20,21 @@ use super::charts;
 use crate::request::visitor::Visitor;
 
 /// Maximum number of jobs shown per state.
-const SHOWN: usize = 6;
+const MAX_JOBS_PER_STATE: usize = 6;
 
 /// The data of one user's home page.
 #[derive(Debug)]
 pub struct Overview {
     /// The user to whom the jobs and studies are restricted, if any.
-    pub of: Option<String>,
+    pub owner: Option<String>,
     /// Jobs that run.
-    pub running: Found,
+    pub running: JobMatches,
     /// Jobs that wait.
-    pub waiting: Found,
+    pub waiting: JobMatches,
     /// The number of other users' open jobs that are not listed.
     pub others: usize,
     /// The newest finished jobs, each with a short title if it is a query.
-    pub over: Vec<(JobStatus, Option<String>)>,
+    pub finished: Vec<(JobStatus, Option<String>)>,
     /// Studies, the newest first.
     pub studies: Vec<StudyStatus>,
     /// Open projects: the reader's own, and all for operators.
@@ -52,52 +52,57 @@ impl Overview {
     ///
     /// # Errors
     /// From the store.
-    pub async fn of(visitor: &Visitor) -> Result<Self, OperationError> {
+    pub async fn load(visitor: &Visitor) -> Result<Self, OperationError> {
         let view = &visitor.view();
         let has = |role| matches!(visitor.member(), Some(Member::Person(own, _)) if *own == role);
-        let of = visitor.member().filter(|_| has(Role::Researcher)).map(Member::to_string);
-        let is_meant = |submitter: &str| of.is_none() || visitor.owns(submitter);
-        let by = of.clone().unwrap_or_default();
-        let all = job_list::listed(view).await?;
+        let owner = visitor.member().filter(|_| has(Role::Researcher)).map(Member::to_string);
+        let is_selected = |submitter: &str| owner.is_none() || visitor.owns(submitter);
+        let by = owner.clone().unwrap_or_default();
+        let all = job_list::list_jobs(view).await?;
         let fitting = |state: &str, by: &str| {
             let (state, by) = (state.to_owned(), by.to_owned());
             let filter = JobFilter { state, by, ..JobFilter::default() };
-            all.iter().filter(|job| filter.fits_listed(job)).collect::<Vec<_>>()
+            all.iter().filter(|job| filter.matches_listed(job)).collect::<Vec<_>>()
         };
         let [runs, waits, done, failed] =
             ["running", "waiting", "done", "failed"].map(|state| fitting(state, &by));
         let mut ended = [done, failed].concat();
         // Exclude the jobs of an earlier user with the same name.
-        ended.retain(|job| is_meant(&job.submitter));
+        ended.retain(|job| is_selected(&job.submitter));
         ended.sort_by_key(|job| Reverse(job.submitted_at));
-        let shown = [&runs, &waits, &ended].map(|some| some.get(..SHOWN).unwrap_or(some)).concat();
-        let [mut running, mut waiting] =
-            [runs.len(), waits.len()].map(|fit| Found { jobs: Vec::new(), fit, there: all.len() });
-        let others = fitting("open", "").len().saturating_sub(running.fit + waiting.fit);
-        let mut over = Vec::new();
+        let shown = [&runs, &waits, &ended]
+            .map(|some| some.get(..MAX_JOBS_PER_STATE).unwrap_or(some))
+            .concat();
+        let [mut running, mut waiting] = [runs.len(), waits.len()].map(|matching| JobMatches {
+            jobs: Vec::new(),
+            matching,
+            total: all.len(),
+        });
+        let others = fitting("open", "").len().saturating_sub(running.matching + waiting.matching);
+        let mut finished = Vec::new();
         for (status, job) in job_list::with_statuses(view, &shown).await? {
             match status.state {
                 JobState::Training => running.jobs.push(status),
                 JobState::Waiting => waiting.jobs.push(status),
                 JobState::Done | JobState::Failed => {
                     let query = job.spec().ok().and_then(|spec| spec.query.as_ref());
-                    over.push((status, query.map(charts::title)));
+                    finished.push((status, query.map(charts::title)));
                 }
             }
         }
         let mut studies = studies::all(view).await?;
-        studies.retain(|study| is_meant(&study.submitter));
+        studies.retain(|study| is_selected(&study.submitter));
         let mut projects = projects::all(view).await?;
         projects.retain(|project| !project.is_over && (project.is_member || has(Role::Operator)));
         let datasets = catalogue::all(view).await?;
         let agencies = if has(Role::Operator) { Some(agencies(view.store()).await?) } else { None };
         let withdrawals = view.withdrawals().await?;
         Ok(Self {
-            of,
+            owner,
             running,
             waiting,
             others,
-            over,
+            finished,
             studies,
             projects,
             datasets,
@@ -111,8 +116,8 @@ async fn agencies(store: &Store) -> Result<Vec<(AgencyReport, bool)>, OperationE
     let connected = store.connected().await?;
     let all = agencies::all(store).await?.into_iter().filter(|report| !report.revoked);
     let with_session = |report: AgencyReport| {
-        let is_there = connected.iter().any(|one| one.agency == report.agency.as_str());
-        (report, is_there)
+        let is_connected = connected.iter().any(|one| one.agency == report.agency.as_str());
+        (report, is_connected)
     };
     Ok(all.map(with_session).collect())
 }

@@ -11,30 +11,32 @@ use axum::response::Response;
 use axum::{Extension, Form};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
-use tributary_control_plane::audit::Act;
+use tributary_control_plane::audit::AuditEvent;
 use tributary_control_plane::identity::sign_in::Secret;
-use tributary_control_plane::identity::sign_in::codes::{self, Code, PAGE};
+use tributary_control_plane::identity::sign_in::codes::{self, Code, PAGE_PATH};
 use tributary_control_plane::membership;
 use tributary_control_plane::unix_now;
 use tributary_render::forms::{self, Field};
-use tributary_store::access::codes::{CodeRefusal, CodeUse, WRONG_SECONDS, WaitingCommand};
+use tributary_store::access::codes::{
+    CodeRefusal, CodeUse, WRONG_CODE_WINDOW_SECONDS, WaitingCommand,
+};
 use tributary_transport::{Member, Role};
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 
-use super::{Organisation, address, invitation};
-use crate::request::page_content::{PageContent, Problem, file};
+use super::{Organisation, sign_in_link, sign_in_url};
+use crate::request::page_content::{ErrorPage, PageContent, file};
 use crate::request::visitor::Visitor;
 
 const TITLE: &str = "Connect a command line";
 
 /// Maximum age of the sign-in, in seconds, when the page is opened and when its forms are posted.
-const FRESH: u64 = 300;
-const STILL_FRESH: u64 = 900;
+const MAX_AGE_TO_OPEN_SECONDS: u64 = 300;
+const MAX_AGE_TO_POST_SECONDS: u64 = 900;
 
 /// The fields of the page's forms.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Typed {
+pub struct CodeForm {
     code: String,
     /// `allow`, `deny`, or nothing yet.
     decision: String,
@@ -43,7 +45,7 @@ pub struct Typed {
 /// The form fields that a command posts.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Sent {
+pub struct CommandRequest {
     machine: String,
     secret: String,
 }
@@ -52,8 +54,8 @@ pub struct Sent {
 pub async fn page(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
-) -> Result<PageContent, Problem> {
-    let (member, token) = vouched(&visitor, FRESH)?;
+) -> Result<PageContent, ErrorPage> {
+    let (member, token) = require_recent_sign_in(&visitor, MAX_AGE_TO_OPEN_SECONDS)?;
     let (store, settings) = (&visitor.portal.store, organisation.sign_in.settings());
     let mut others = match store.account_of(&member.to_string()).await? {
         Some(account) => membership::current_roles(store, Some(settings), &account).await?,
@@ -63,27 +65,27 @@ pub async fn page(
     let main = html! {
         (code_form(token, ""))
         @for other in others {
-            p { a href=(address(PAGE, Some(other))) { "Connect as " (other.as_str()) " instead" } }
+            p { a href=(sign_in_url(PAGE_PATH, Some(other))) { "Connect as " (other.as_str()) " instead" } }
         }
     };
     Ok(PageContent::new(TITLE, main))
 }
 
 /// Shows the request that belongs to a code, or records the user's decision.
-pub async fn typed(
+pub async fn submit_code(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
-    Form(typed): Form<Typed>,
-) -> Result<PageContent, Problem> {
-    let (member, token) = vouched(&visitor, STILL_FRESH)?;
+    Form(typed): Form<CodeForm>,
+) -> Result<PageContent, ErrorPage> {
+    let (member, token) = require_recent_sign_in(&visitor, MAX_AGE_TO_POST_SECONDS)?;
     let again = |status, text: &str| {
-        Problem::saying(
+        ErrorPage::with_content(
             status,
             TITLE,
             html! { p.problem { (text) } (code_form(token, &typed.code)) },
         )
     };
-    let Some(code) = Code::read(&typed.code) else {
+    let Some(code) = Code::parse(&typed.code) else {
         return Err(again(StatusCode::BAD_REQUEST, "A code has eight letters, as in BCDF-GHJK."));
     };
     let (settings, name, now) = (organisation.sign_in.settings(), member.to_string(), unix_now());
@@ -91,78 +93,91 @@ pub async fn typed(
     let what = match typed.decision.as_str() {
         "allow" => CodeUse::Allow { ends_at },
         "deny" => CodeUse::Deny,
-        _ => CodeUse::Look,
+        _ => CodeUse::Inspect,
     };
     let command = match visitor.portal.store.use_code(&code.hash(), &name, what, now).await? {
         Ok(command) => command,
         Err(CodeRefusal::Unknown) => {
-            let text = "No command is waiting with this code: it is mistyped, was used, or has expired.";
+            let text =
+                "No command is waiting with this code: it is mistyped, was used, or has expired.";
             return Err(again(StatusCode::NOT_FOUND, text));
         }
         Err(CodeRefusal::TooMany) => {
             tracing::warn!(%member, "too many wrong codes");
-            let minutes = WRONG_SECONDS / 60;
+            let minutes = WRONG_CODE_WINDOW_SECONDS / 60;
             let text = format!("You have typed too many wrong codes. Wait for {minutes} minutes.");
             return Err(again(StatusCode::TOO_MANY_REQUESTS, &text));
         }
     };
     let machine = command.machine.clone();
-    let (act, title, text) = match what {
-        CodeUse::Look => {
-            return Ok(question(member, token, &code, &command, settings.certificate_hours));
+    let (event, title, text) = match what {
+        CodeUse::Inspect => {
+            return Ok(confirmation_page(
+                member,
+                token,
+                &code,
+                &command,
+                settings.certificate_hours,
+            ));
         }
         CodeUse::Allow { .. } => (
-            Act::CommandAllowed { machine, until: utc(ends_at) },
+            AuditEvent::CommandAllowed { machine, until: format_utc(ends_at) },
             "The command is allowed",
             "It fetches its certificate now. You can close this page.",
         ),
         CodeUse::Deny => (
-            Act::CommandDenied { machine },
+            AuditEvent::CommandDenied { machine },
             "The command is denied",
             "It receives no certificate, and its code is no longer valid.",
         ),
     };
-    visitor.note(act).await?;
+    visitor.log_event(event).await?;
     Ok(PageContent::new(title, html! { p { (text) } }))
 }
 
 /// Issues a code to a command.
-pub async fn begin(visitor: Visitor, Form(sent): Form<Sent>) -> Result<Response, Problem> {
-    json(codes::begin(&visitor.portal.store, &sent.machine).await)
+pub async fn begin(
+    visitor: Visitor,
+    Form(sent): Form<CommandRequest>,
+) -> Result<Response, ErrorPage> {
+    json(codes::issue_code(&visitor.portal.store, &sent.machine).await)
 }
 
 /// Answers a command's poll.
 pub async fn answer(
     visitor: Visitor,
     Extension(organisation): Extension<Arc<Organisation>>,
-    Form(sent): Form<Sent>,
-) -> Result<Response, Problem> {
-    let (secret, authority) = (Secret::of(sent.secret), (organisation.authority)());
-    json(codes::answer(&visitor.portal.store, &secret, &visitor.portal.service, authority).await)
+    Form(sent): Form<CommandRequest>,
+) -> Result<Response, ErrorPage> {
+    let (secret, authority) = (Secret::new(sent.secret), (organisation.authority)());
+    json(
+        codes::answer_poll(&visitor.portal.store, &secret, &visitor.portal.service, authority)
+            .await,
+    )
 }
 
-fn json(said: anyhow::Result<impl Serialize>) -> Result<Response, Problem> {
-    let text = said.and_then(|said| Ok(serde_json::to_string(&said)?));
-    Ok(file("application/json", text.map_err(|error| Problem::broken(&error))?))
+fn json(body: anyhow::Result<impl Serialize>) -> Result<Response, ErrorPage> {
+    let text = body.and_then(|body| Ok(serde_json::to_string(&body)?));
+    Ok(file("application/json", text.map_err(|error| ErrorPage::internal(&error))?))
 }
 
 /// Returns the user and the CSRF token if the user signed in at the provider within `seconds`.
-fn vouched(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), Problem> {
+fn require_recent_sign_in(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), ErrorPage> {
     let fresh = visitor.session.as_ref().filter(|session| {
-        session.who.is_vouched
-            && session.who.since.elapsed().unwrap_or_default().as_secs() <= seconds
+        session.user.is_vouched
+            && session.user.since.elapsed().unwrap_or_default().as_secs() <= seconds
     });
     if fresh.is_some() {
-        return visitor.person();
+        return visitor.require_member();
     }
     // Keep the current role, in case the user chose a less privileged one.
-    let kept = visitor.session.as_ref().filter(|session| session.who.is_vouched);
-    let kept = kept.and_then(|session| role(&session.who.member));
+    let current_role = visitor.session.as_ref().filter(|session| session.user.is_vouched);
+    let current_role = current_role.and_then(|session| role(&session.user.member));
     let main = html! {
         p { "To approve a command's certificate, you must have just signed in." }
-        (invitation(PAGE, kept))
+        (sign_in_link(PAGE_PATH, current_role))
     };
-    Err(Problem::saying(StatusCode::FORBIDDEN, TITLE, main))
+    Err(ErrorPage::with_content(StatusCode::FORBIDDEN, TITLE, main))
 }
 
 fn role(member: &Member) -> Option<Role> {
@@ -175,11 +190,11 @@ fn role(member: &Member) -> Option<Role> {
 fn code_form(token: &str, value: &str) -> Markup {
     let hint = "As \"aggregator connect\" shows it in your own terminal. Never type one that somebody has sent you.";
     let field = Field { name: "code", label: "Code", hint, value };
-    forms::post(PAGE, token, &field.short_line(20), "Go on")
+    forms::post(PAGE_PATH, token, &field.limited_text_input(20), "Go on")
 }
 
 /// Renders the confirmation page, which lists the permissions to be granted.
-fn question(
+fn confirmation_page(
     member: &Member,
     token: &str,
     code: &Code,
@@ -200,7 +215,7 @@ fn question(
             input type="hidden" name="code" value=(code.as_str());
             input type="hidden" name="decision" value=(decision);
         };
-        forms::post(PAGE, token, &fields, words)
+        forms::post(PAGE_PATH, token, &fields, words)
     };
     let main = html! {
         p {

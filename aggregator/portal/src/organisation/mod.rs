@@ -2,8 +2,8 @@
 //! `sign_out.rs` signs out there, and `connect.rs` approves certificates for the command line.
 
 mod connect;
-mod enter;
-mod leave;
+mod sign_in_flow;
+mod sign_out;
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const SIGN_OUT: &str = "/sign-out";
 pub struct Organisation {
     sign_in: SignIn,
     /// Holds a sign-in that has begun. Lax: it has to come back from the provider's site.
-    begun: Cookie,
+    pending_sign_in: Cookie,
     /// Holds the ID token of the session, which the provider wants to see at a sign-out. It signs no one in.
     id_token: Cookie,
     /// Marks a browser in which the last person signed out. Lax: it has to count when another site links to the sign-in.
@@ -38,10 +38,10 @@ impl Organisation {
         is_secure: bool,
         authority: impl Fn() -> Fingerprint + Send + Sync + 'static,
     ) -> Self {
-        let begun = Cookie::new("tributary-sign-in", "Lax", is_secure);
+        let pending_sign_in = Cookie::new("tributary-sign-in", "Lax", is_secure);
         let id_token = Cookie::new("tributary-id-token", "Strict", is_secure);
         let signed_out = Cookie::new("tributary-signed-out", "Lax", is_secure);
-        Self { sign_in, begun, id_token, signed_out, authority: Box::new(authority) }
+        Self { sign_in, pending_sign_in, id_token, signed_out, authority: Box::new(authority) }
     }
 }
 
@@ -49,31 +49,31 @@ impl Organisation {
 pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
     let Some(organisation) = organisation else { return Router::new() };
     Router::new()
-        .route(BEGIN, get(enter::begin))
-        .route(BACK, get(enter::back))
-        .route(SIGN_OUT, get(leave::page))
-        .route(BACK_CHANNEL_LOGOUT, post(leave::by_provider))
-        .route(codes::PAGE, get(connect::page).post(connect::typed))
-        .route(codes::BEGIN, post(connect::begin))
-        .route(codes::ANSWER, post(connect::answer))
+        .route(BEGIN, get(sign_in_flow::begin))
+        .route(BACK, get(sign_in_flow::callback))
+        .route(SIGN_OUT, get(sign_out::page))
+        .route(BACK_CHANNEL_LOGOUT, post(sign_out::back_channel_logout))
+        .route(codes::PAGE_PATH, get(connect::page).post(connect::submit_code))
+        .route(codes::BEGIN_PATH, post(connect::begin))
+        .route(codes::POLL_PATH, post(connect::answer))
         .layer(Extension(organisation))
 }
 
 /// Renders a link that signs in, optionally in a given role, and returns to `next`. It is not a form because the
 /// portal's forms may not lead to another site.
-pub fn invitation(next: &str, role: Option<Role>) -> Markup {
-    html! { p { strong { a href=(address(next, role)) { "Sign in with your organisation" } } } }
+pub fn sign_in_link(next: &str, role: Option<Role>) -> Markup {
+    html! { p { strong { a href=(sign_in_url(next, role)) { "Sign in with your organisation" } } } }
 }
 
 /// Returns the URL that starts a sign-in and returns to `next`.
-fn address(next: &str, role: Option<Role>) -> String {
+fn sign_in_url(next: &str, role: Option<Role>) -> String {
     let role = role.map(|role| format!("&role={role}")).unwrap_or_default();
-    format!("{BEGIN}?next={}{role}", own_page(next))
+    format!("{BEGIN}?next={}{role}", safe_return_path(next))
 }
 
 /// Returns `next` if it is a local path that needs no escaping, and `/` for anything else, including the sign-in and
 /// sign-out pages.
-fn own_page(next: &str) -> &str {
+fn safe_return_path(next: &str) -> &str {
     if next == SIGN_OUT { "/" } else { tributary_daemon::sign_in::own_page(next) }
 }
 

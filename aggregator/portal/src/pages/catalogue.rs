@@ -8,25 +8,25 @@ use axum::response::Response;
 use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_control_plane::catalogue::{self, Entry, dcat, search};
-use tributary_control_plane::query::{self, agencies_in_words};
+use tributary_control_plane::query::{self, format_agency_count};
 use tributary_control_plane::studies::catalogue_text as text;
-use tributary_control_plane::text::some_of;
+use tributary_control_plane::text::join_truncated;
 use tributary_render::forms::{self, Field};
 use tributary_render::{Column, Tone, badge, facts, table};
 use tributary_wire::Text;
-use tributary_wire::control::Wanted;
+use tributary_wire::control::CatalogueSearch;
 use tributary_wire::limits::MAX_TEXT_CHARS;
 
 use crate::pages::questions::ask;
-use crate::request::page_content::{self, PageContent, Problem};
-use crate::request::turns::in_turn;
+use crate::request::page_content::{self, ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// Maximum number of columns listed for a dataset.
-const NAMED: usize = 16;
+const MAX_LISTED_COLUMNS: usize = 16;
 
 /// Maximum number of agencies in a table that is expanded by default.
-const OPEN: usize = 8;
+const MAX_EXPANDED_AGENCIES: usize = 8;
 
 /// The search parameters.
 #[derive(Debug, Default, Deserialize)]
@@ -39,9 +39,13 @@ pub struct Search {
 ///
 /// # Errors
 /// For too many words, or from the store.
-pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<PageContent, Problem> {
+pub async fn page(
+    visitor: Visitor,
+    Query(search): Query<Search>,
+) -> Result<PageContent, ErrorPage> {
     let words = search.words.trim();
-    let found = catalogue::find(&visitor.view(), &Wanted::Words(Text::clipped(words))).await?;
+    let found =
+        catalogue::find(&visitor.view(), &CatalogueSearch::Words(Text::clipped(words))).await?;
     let field = Field {
         name: "words",
         label: "Search for",
@@ -49,14 +53,14 @@ pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<Page
         value: words,
     };
     let main = html! {
-        (forms::search("/catalogue", &field.line(), "Search"))
+        (forms::search("/catalogue", &field.text_input(), "Search"))
         @if words.chars().count() > MAX_TEXT_CHARS {
             p.problem { "Only the first " (MAX_TEXT_CHARS) " characters were used in the search." }
         }
         @if found.is_empty() {
-            p { (text::nothing(words)) "." }
+            p { (text::no_results_message(words)) "." }
         }
-        @for (name, all) in text::grouped(found.iter().map(|entry| (entry.report.dataset.as_str(), entry))) {
+        @for (name, all) in text::group_by_key(found.iter().map(|entry| (entry.report.dataset.as_str(), entry))) {
             (dataset(&visitor, name, &all, words))
         }
         p.note { "For other catalogues: " a href="/data.json" { "all datasets in DCAT-US" } "." }
@@ -68,10 +72,10 @@ pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<Page
 ///
 /// # Errors
 /// From the store.
-pub async fn export(visitor: Visitor) -> Result<Response, Problem> {
+pub async fn export(visitor: Visitor) -> Result<Response, ErrorPage> {
     let found = catalogue::all(&visitor.view()).await?;
     let service = visitor.portal.service.clone();
-    let catalog = in_turn(async move { dcat::catalog(&found, &service).to_string() }).await?;
+    let catalog = run_throttled(async move { dcat::catalog(&found, &service).to_string() }).await?;
     Ok(page_content::file("application/json", catalog))
 }
 
@@ -83,8 +87,8 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
     let titles: BTreeSet<&str> = cards().map(|card| card.title.as_str()).collect();
     // Show a common title only if all agencies use it.
     let title = titles.first().filter(|_| titles.len() == 1 && cards().count() == all.len());
-    let mut columns = vec![Column::Name("at"), Column::Number("records"), Column::Words("terms")];
-    columns.extend(title.is_none().then_some(Column::Words("about")));
+    let mut columns = vec![Column::Name("at"), Column::Number("records"), Column::Text("terms")];
+    columns.extend(title.is_none().then_some(Column::Text("about")));
     let row = |entry: &&Entry| {
         let card = entry.card.as_ref();
         vec![
@@ -92,11 +96,11 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
                 div {
                     a href={ "/catalogue/" (entry.name()) } { (entry.name()) }
                     // Connection status is not public.
-                    @if entry.report.away && visitor.member().is_some() { " " (badge(Tone::Waits, "not connected")) }
+                    @if entry.report.away && visitor.member().is_some() { " " (badge(Tone::Waiting, "not connected")) }
                 }
             },
-            html! { (text::thousands(entry.report.declared_records)) },
-            html! { (card.map(|card| card.terms.words()).unwrap_or_default()) },
+            html! { (text::format_thousands(entry.report.declared_records)) },
+            html! { (card.map(|card| card.terms.describe()).unwrap_or_default()) },
             // This cell is dropped if the table has no `about` column.
             html! { (card.map_or("The agency has published no card.", |card| card.title.as_str())) },
         ]
@@ -104,22 +108,22 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
     let rows: Vec<Vec<Markup>> = all.iter().map(row).collect();
     let agencies = table(&format!("Agencies that have {name}"), &columns, &rows);
     let shown = cards().flat_map(|card| card.columns.iter().filter(|(_, column)| !column.hidden));
-    let shown = counted(shown.map(|(name, _)| name.as_str()), cards().count());
-    let found = cards().flat_map(|card| search::columns(card, words));
-    let found = counted(found.map(|(name, _)| name), cards().count());
-    let example = cards().find_map(query::example).filter(|_| visitor.admits("/ask"));
+    let shown = summarise_columns(shown.map(|(name, _)| name.as_str()), cards().count());
+    let found = cards().flat_map(|card| search::matching_columns(card, words));
+    let found = summarise_columns(found.map(|(name, _)| name), cards().count());
+    let example = cards().find_map(query::example).filter(|_| visitor.may_open("/ask"));
     html! {
         section {
             h2 { (name) }
             p.note {
-                (agencies_in_words(all.len())) ", " (text::thousands(records)) " records"
+                (format_agency_count(all.len())) ", " (text::format_thousands(records)) " records"
                 @if let Some(title) = title { ": " (title) }
             }
             (facts(&[("columns", shown), ("that match", found)]))
-            @if all.len() > OPEN { details { summary { "All " (all.len()) " agencies" } (agencies) } } @else { (agencies) }
+            @if all.len() > MAX_EXPANDED_AGENCIES { details { summary { "All " (all.len()) " agencies" } (agencies) } } @else { (agencies) }
             p.actions {
-                @if let Some(sql) = example { a href=(ask::address(&sql)) { "Run a query on " (name) } }
-                @if visitor.admits("/studies/new") {
+                @if let Some(sql) = example { a href=(ask::form_url(&sql)) { "Run a query on " (name) } }
+                @if visitor.may_open("/studies/new") {
                     a href={ "/studies/new?dataset=" (name) } { "Ask for access to " (name) }
                 }
             }
@@ -128,7 +132,7 @@ fn dataset(visitor: &Visitor, name: &str, all: &[&Entry], words: &str) -> Markup
 }
 
 /// Lists columns, the most common first. `names` has one item per card that has the column, out of `cards` cards.
-fn counted<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> String {
+fn summarise_columns<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     names.for_each(|name| *counts.entry(name).or_default() += 1);
     let mut counts: Vec<(&str, usize)> = counts.into_iter().collect();
@@ -137,7 +141,7 @@ fn counted<'a>(names: impl Iterator<Item = &'a str>, cards: usize) -> String {
         true => (*name).to_owned(),
         false => format!("{name} (at {count} of {cards})"),
     };
-    some_of(counts.iter().map(words), NAMED).unwrap_or_default()
+    join_truncated(counts.iter().map(words), MAX_LISTED_COLUMNS).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -146,8 +150,12 @@ mod tests {
 
     #[test]
     fn a_column_that_some_agencies_lack_says_so() {
-        assert_eq!(counted(["age", "ward", "ward"].into_iter(), 2), "ward, age (at 1 of 2)");
-        let many: Vec<String> = (0..NAMED + 3).map(|number| format!("c{number}")).collect();
-        assert!(counted(many.iter().map(String::as_str), 1).ends_with(" and 3 more"));
+        assert_eq!(
+            summarise_columns(["age", "ward", "ward"].into_iter(), 2),
+            "ward, age (at 1 of 2)"
+        );
+        let many: Vec<String> =
+            (0..MAX_LISTED_COLUMNS + 3).map(|number| format!("c{number}")).collect();
+        assert!(summarise_columns(many.iter().map(String::as_str), 1).ends_with(" and 3 more"));
     }
 }

@@ -8,11 +8,11 @@ use tributary_control_plane::catalogue::{self, Entry, croissant, dcat};
 use tributary_control_plane::studies::catalogue_text as text;
 use tributary_control_plane::view::View;
 use tributary_control_plane::{query, studies};
-use tributary_wire::control::Wanted;
+use tributary_wire::control::CatalogueSearch;
 
 use crate::pages::questions::ask;
 use crate::pages::training;
-use crate::request::page_content::{self, PageContent, Problem};
+use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// The machine-readable formats, as file name and label.
@@ -29,7 +29,7 @@ const FORMATS: [(&str, &str); 3] = [
 pub async fn page(
     visitor: Visitor,
     Path((agency, dataset)): Path<(String, String)>,
-) -> Result<PageContent, Problem> {
+) -> Result<PageContent, ErrorPage> {
     let entry = entry(&visitor.view(), &agency, &dataset).await?;
     let (name, access) = (entry.name(), access(&visitor, &entry).await?);
     let main = html! {
@@ -57,9 +57,9 @@ pub async fn page(
 pub async fn file(
     visitor: Visitor,
     Path((agency, dataset, format)): Path<(String, String, String)>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let entry = entry(&visitor.view(), &agency, &dataset).await?;
-    let none = || Problem::unknown("The dataset's page has links to the available formats.");
+    let none = || ErrorPage::not_found("The dataset's page has links to the available formats.");
     let card = || entry.card.as_ref().ok_or_else(none);
     let (kind, value) = match format.as_str() {
         "card.json" => ("application/json", entry.to_json()),
@@ -72,31 +72,31 @@ pub async fn file(
     Ok(page_content::file(kind, value.to_string()))
 }
 
-async fn entry(view: &View, agency: &str, dataset: &str) -> Result<Entry, Problem> {
-    let none =
-        || Problem::unknown("No agency offers this dataset: check the catalogue.");
-    let wanted = Wanted::dataset(&format!("{agency}/{dataset}")).map_err(|_| none())?;
+async fn entry(view: &View, agency: &str, dataset: &str) -> Result<Entry, ErrorPage> {
+    let none = || ErrorPage::not_found("No agency offers this dataset: check the catalogue.");
+    let wanted =
+        CatalogueSearch::parse_dataset(&format!("{agency}/{dataset}")).map_err(|_| none())?;
     let found = catalogue::find(view, &wanted).await?;
     found.into_iter().next().ok_or_else(none)
 }
 
 /// Renders the visitor's access to a dataset, with links to request access, train or query. Empty for visitors who may
 /// not request access.
-async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
-    if !visitor.admits("/studies/new") {
+async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, ErrorPage> {
+    if !visitor.may_open("/studies/new") {
         return Ok(Markup::default());
     }
     let mut own = studies::all(&visitor.view()).await?;
     own.retain(|study| !study.is_over && visitor.owns(&study.submitter));
-    let standing = text::standing(entry, &own);
+    let standing = text::best_study(entry, &own);
     let example = entry.card.as_ref().and_then(query::example);
-    let example = example.filter(|_| visitor.admits("/ask"));
+    let example = example.filter(|_| visitor.may_open("/ask"));
     Ok(html! {
         section {
             h2 { "What you can do with it" }
             p {
                 @if let Some((study, one)) = standing {
-                    "Your " a href={ "/studies/" (study.hash) } { "study " (study.short()) } ": " (one.words()) "."
+                    "Your " a href={ "/studies/" (study.hash) } { "study " (study.short_hash()) } ": " (one.describe()) "."
                 } @else if text::needs_study(entry) {
                     "You have no study yet. The dataset's terms require one: a data steward approves it once, for many jobs."
                 } @else {
@@ -113,7 +113,7 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, Problem> {
             }
             @if let Some(sql) = example {
                 p { "An example query:" }
-                p { a.text href=(ask::address(&sql)) { (sql) } }
+                p { a.text href=(ask::form_url(&sql)) { (sql) } }
             }
         }
     })

@@ -12,16 +12,16 @@ pub fn hint(problem: Option<&str>, hint: &str) -> String {
 }
 
 /// Highlights a field if it has an error.
-pub fn marked(problem: Option<&str>, field: &Markup) -> Markup {
+pub fn mark_invalid(problem: Option<&str>, field: &Markup) -> Markup {
     html! { div.wrong[problem.is_some()] { (field) } }
 }
 
 /// Renders a field with its error, if any.
-pub fn checked(
+pub fn field_with_error(
     field: Field<'_>,
     problem: Option<&str>,
     input: impl Fn(&Field<'_>) -> Markup,
 ) -> Markup {
-    let said = hint(problem, field.hint);
-    marked(problem, &input(&Field { hint: &said, ..field }))
+    let full_hint = hint(problem, field.hint);
+    mark_invalid(problem, &input(&Field { hint: &full_hint, ..field }))
 }

@@ -2,14 +2,14 @@
 
 pub mod catalogue;
 pub mod dataset;
-pub mod enter;
 mod fields;
 pub mod home;
+mod home_items;
 pub mod jobs;
-mod news;
 pub mod notifications;
 pub mod operations;
 pub mod projects;
 pub mod questions;
+pub mod session_links;
 pub mod studies;
 pub mod training;

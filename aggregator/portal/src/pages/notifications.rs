@@ -11,8 +11,8 @@ use tributary_render::forms::{self, Field};
 use tributary_wire::Text;
 use tributary_wire::control::MailChange;
 
-use crate::pages::fields::checked;
-use crate::request::page_content::{PageContent, Problem};
+use crate::pages::fields::field_with_error;
+use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// Where the page is, and where its forms go.
@@ -20,7 +20,7 @@ pub const PATH: &str = "/notifications";
 
 /// The field of whichever form was sent.
 #[derive(Debug, Default, Deserialize)]
-pub struct Typed {
+pub struct SettingsForm {
     address: Option<String>,
     code: Option<String>,
     wants_mail: Option<bool>,
@@ -30,16 +30,19 @@ pub struct Typed {
 ///
 /// # Errors
 /// From the store.
-pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
-    render(&visitor, &Typed::default(), None).await
+pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
+    render(&visitor, &SettingsForm::default(), None).await
 }
 
 /// Changes a setting, or shows the page again with the mistake beside its field.
 ///
 /// # Errors
 /// From the store.
-pub async fn change(visitor: Visitor, Form(typed): Form<Typed>) -> Result<Response, Problem> {
-    let (portal, member) = (&visitor.portal, visitor.person()?.0.to_string());
+pub async fn change(
+    visitor: Visitor,
+    Form(typed): Form<SettingsForm>,
+) -> Result<Response, ErrorPage> {
+    let (portal, member) = (&visitor.portal, visitor.require_member()?.0.to_string());
     let change = MailChange {
         address: typed.address.as_ref().map(Text::clipped),
         code: typed.code.as_ref().map(Text::clipped),
@@ -58,10 +61,10 @@ pub async fn change(visitor: Visitor, Form(typed): Form<Typed>) -> Result<Respon
 
 async fn render(
     visitor: &Visitor,
-    typed: &Typed,
+    typed: &SettingsForm,
     mistake: Option<(&str, &str)>,
-) -> Result<PageContent, Problem> {
-    let (portal, (member, token)) = (&visitor.portal, visitor.person()?);
+) -> Result<PageContent, ErrorPage> {
+    let (portal, (member, token)) = (&visitor.portal, visitor.require_member()?);
     let inbox =
         notifications::inbox(&portal.store, portal.config.mail.is_some(), &member.to_string())
             .await?;
@@ -96,12 +99,17 @@ fn entry(item: &Item) -> Markup {
 fn settings(
     mail: &MailStatus,
     token: &str,
-    typed: &Typed,
+    typed: &SettingsForm,
     mistake: Option<(&str, &str)>,
 ) -> Markup {
     let form = |field: Field<'_>, button| {
         let problem = mistake.filter(|(name, _)| *name == field.name).map(|(_, problem)| problem);
-        forms::post(PATH, token, &checked(field, problem, |field| field.line()), button)
+        forms::post(
+            PATH,
+            token,
+            &field_with_error(field, problem, |field| field.text_input()),
+            button,
+        )
     };
     let code = Field {
         name: "code",

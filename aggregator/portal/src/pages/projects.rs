@@ -6,30 +6,30 @@ use maud::{Markup, html};
 use tributary_control_plane::error::{OperationError, invalid};
 use tributary_control_plane::jobs::job_list::{self, JobFilter};
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_control_plane::project_file::NONE;
+use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::view::View;
-use tributary_job::catalogue::{Asked, Study};
-use tributary_render::{Table, Text, one_of};
+use tributary_job::catalogue::{Study, StudyRequester};
+use tributary_render::{Table, Text, radio_buttons};
 
-use super::fields::{hint, marked};
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::turns::in_turn;
+use super::fields::{hint, mark_invalid};
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// Maximum number of jobs on a project's page.
-const SHOWN: usize = 100;
+const MAX_JOBS: usize = 100;
 
 /// Renders the list of projects.
 ///
 /// # Errors
 /// From the store.
-pub async fn list(visitor: Visitor) -> Result<PageContent, Problem> {
+pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     let all = projects::all(&visitor.view()).await?;
     let row = |status: &ProjectStatus| {
         let link = Text::link(status.name(), format!("/projects/{}", status.name()));
-        [link, Text::from(&status.project.title), Text::from(status.in_short())]
+        [link, Text::from(&status.project.title), Text::from(status.summary())]
     };
     let main = html! {
         @if all.is_empty() {
@@ -38,7 +38,7 @@ pub async fn list(visitor: Visitor) -> Result<PageContent, Problem> {
                 code { "aggregator project" } "."
             }
         } @else {
-            (Table::of_words("Projects", ["project", "about", "stands"]).rows(all.iter().map(row)))
+            (Table::new_text("Projects", ["project", "about", "stands"]).rows(all.iter().map(row)))
         }
         p.note { "A project's work is visible to its members, operators and auditors." }
     };
@@ -49,43 +49,48 @@ pub async fn list(visitor: Visitor) -> Result<PageContent, Problem> {
 ///
 /// # Errors
 /// For a project that the visitor does not see, or from the store.
-pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageContent, ErrorPage> {
     let view = visitor.view();
-    let looked = in_turn(async move {
+    let loaded = run_throttled(async move {
         let project = projects::status(&view, &name).await?;
         let mut studies = studies::all(&view).await?;
         studies.retain(|status| status.study.project.as_ref() == Some(&name));
-        let mut jobs = job_list::listed(&view).await?;
+        let mut jobs = job_list::list_jobs(&view).await?;
         jobs.retain(|job| job.project.as_ref() == Some(&name));
-        let jobs = job_list::find(&view, &jobs, &JobFilter::default(), 0, SHOWN).await?;
+        let jobs = job_list::find(&view, &jobs, &JobFilter::default(), 0, MAX_JOBS).await?;
         Ok::<_, OperationError>((project, studies, jobs))
     });
-    let (project, studies, found) = looked.await??;
+    let (project, studies, found) = loaded.await??;
     let study = |status: &StudyStatus| {
         let link = Text::link(&status.study.title, format!("/studies/{}", status.hash));
-        [link, Text::from(status.in_short()), Text::from(&status.submitter)]
+        [link, Text::from(status.summary()), Text::from(&status.submitter)]
     };
     let job = |job: &JobStatus| {
         let link = Text::link(&job.id, format!("/jobs/{}", job.id));
-        [link, Text::from(&job.purpose), Text::from(job.stands()), Text::from(&job.submitter)]
+        [
+            link,
+            Text::from(&job.purpose),
+            Text::from(job.describe_state()),
+            Text::from(&job.submitter),
+        ]
     };
     let main = html! {
         @for section in project.sections() { (section) }
         section {
             h2 { "Its studies" }
             @if studies.is_empty() { p { "There is none yet." } } @else {
-                (Table::of_words("Studies of the project", ["study", "stands", "asked by"]).rows(studies.iter().map(study)))
+                (Table::new_text("Studies of the project", ["study", "stands", "asked by"]).rows(studies.iter().map(study)))
             }
         }
         section {
             h2 { "Its jobs and queries" }
             @if found.jobs.is_empty() { p { "There is none yet." } } @else {
-                (Table::of_words("Jobs of the project, the newest first", ["job", "about", "stands", "submitted by"])
+                (Table::new_text("Jobs of the project, the newest first", ["job", "about", "stands", "submitted by"])
                     .rows(found.jobs.iter().map(job)))
             }
-            @if found.fit > SHOWN { p { "Earlier ones are among " a href="/jobs" { "all jobs" } "." } }
+            @if found.matching > MAX_JOBS { p { "Earlier ones are among " a href="/jobs" { "all jobs" } "." } }
         }
-        @if !project.is_over && visitor.admits("/ask") {
+        @if !project.is_over && visitor.may_open("/ask") {
             form action="/ask" {
                 input type="hidden" name="project" value=(project.name());
                 button type="submit" { "Run a query in this project" }
@@ -99,9 +104,9 @@ pub async fn page(visitor: Visitor, Path(name): Path<String>) -> Result<PageCont
 /// Renders a form's project selector. Empty if the visitor sees no open project.
 pub(super) async fn field(
     view: &View,
-    typed: &str,
+    selected: &str,
     problem: Option<&str>,
-) -> Result<Markup, Problem> {
+) -> Result<Markup, ErrorPage> {
     let mut open = projects::all(view).await?;
     open.retain(|project| !project.is_over);
     if open.is_empty() && problem.is_none() {
@@ -111,23 +116,24 @@ pub(super) async fn field(
     choices.extend(
         open.iter().map(|one| (one.name(), format!("{}: {}", one.name(), one.project.title))),
     );
-    choices.push((NONE, "None: everybody with a role sees it".to_owned()));
+    choices.push((NO_PROJECT, "None: everybody with a role sees it".to_owned()));
     let choices: Vec<(&str, &str, bool)> =
-        choices.iter().map(|(name, words)| (*name, words.as_str(), *name == typed)).collect();
-    let said =
+        choices.iter().map(|(name, words)| (*name, words.as_str(), *name == selected)).collect();
+    let full_hint =
         hint(problem, "Among researchers, only the project's members see its queries and answers.");
-    Ok(marked(problem, &one_of("project", "Project", &said, &choices)))
+    Ok(mark_invalid(problem, &radio_buttons("project", "Project", &full_hint, &choices)))
 }
 
 /// Adds the selected project to a study file.
-pub(super) async fn study_in(
+pub(super) async fn add_project_to_study(
     view: &View,
-    typed: &str,
+    selected: &str,
     file: &str,
-    asked: Asked,
+    asked: StudyRequester,
 ) -> Result<String, OperationError> {
     let study = Study::from_toml(file, asked).map_err(invalid)?;
-    let (all, wanted) = (projects::all(view).await?, Some(typed).filter(|name| !name.is_empty()));
+    let (all, wanted) =
+        (projects::all(view).await?, Some(selected).filter(|name| !name.is_empty()));
     Ok(match projects::choose(&all, wanted, &study.dataset, &study.agencies)? {
         Some(project) => format!("project = \"{}\"\n{file}", project.name()),
         None => file.to_owned(),

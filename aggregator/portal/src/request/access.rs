@@ -1,6 +1,6 @@
 //! The access rules for all pages, in one table that the gate enforces. A page without a rule is unreachable.
 
-use tributary_transport::access::{Caller, allowed};
+use tributary_transport::access::{Caller, allowed_callers};
 
 /// The visitors who may open a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -8,7 +8,7 @@ pub enum Audience {
     /// All visitors. For sign-in and other pages that reveal nothing about the federation.
     Everybody,
     /// Users who may make this gRPC call, so that a page shows no more than the API would.
-    Of(&'static str),
+    CallersOf(&'static str),
     /// Users who may search the catalogue, or all visitors if it is public.
     Catalogue,
 }
@@ -50,92 +50,92 @@ const REVOKE: &str = "/tributary.v1.Control/Revoke";
 
 /// The rules for all pages except those of the organisation's sign-in.
 pub const PAGES: &[Rule] = &[
-    led_to("/style.css", Audience::Everybody),
-    led_to("/", Audience::Everybody),
-    led_to("/enter/{secret}", Audience::Everybody),
-    led_to("/leave", Audience::Everybody),
+    unlisted("/style.css", Audience::Everybody),
+    unlisted("/", Audience::Everybody),
+    unlisted("/enter/{secret}", Audience::Everybody),
+    unlisted("/leave", Audience::Everybody),
     section(
         "/catalogue",
         Audience::Catalogue,
         "Catalogue",
         "Find out which datasets agencies have, and what they may be used for.",
     ),
-    led_to("/catalogue/{agency}/{dataset}", Audience::Catalogue),
-    led_to("/catalogue/{agency}/{dataset}/{format}", Audience::Catalogue),
-    led_to("/data.json", Audience::Catalogue),
+    unlisted("/catalogue/{agency}/{dataset}", Audience::Catalogue),
+    unlisted("/catalogue/{agency}/{dataset}/{format}", Audience::Catalogue),
+    unlisted("/data.json", Audience::Catalogue),
     section(
         "/ask",
-        Audience::Of(SUBMIT),
+        Audience::CallersOf(SUBMIT),
         "Ask",
         "Run an SQL query at all agencies that have a dataset, and see first what it costs.",
     ),
     // An answer is computed from its query's evidence, which every role may fetch.
-    led_to("/answers/{job}", Audience::Of(EVIDENCE)),
-    led_to("/answers/{job}/again", Audience::Of(SUBMIT)),
-    led_to("/answers/{job}/{file}", Audience::Of(EVIDENCE)),
+    unlisted("/answers/{job}", Audience::CallersOf(EVIDENCE)),
+    unlisted("/answers/{job}/again", Audience::CallersOf(SUBMIT)),
+    unlisted("/answers/{job}/{file}", Audience::CallersOf(EVIDENCE)),
     section(
         "/train",
-        Audience::Of(SUBMIT),
+        Audience::CallersOf(SUBMIT),
         "Train",
         "Train a model on a dataset, from a form or a job file, and see first what it costs.",
     ),
-    led_to("/train/file", Audience::Of(SUBMIT)),
-    led_to("/train/submit", Audience::Of(SUBMIT)),
+    unlisted("/train/file", Audience::CallersOf(SUBMIT)),
+    unlisted("/train/submit", Audience::CallersOf(SUBMIT)),
     section(
         "/projects",
-        Audience::Of(PROJECTS),
+        Audience::CallersOf(PROJECTS),
         "Projects",
         "See whom you work with, which agencies have joined, and what was done.",
     ),
-    led_to("/projects/{project}", Audience::Of(PROJECTS)),
+    unlisted("/projects/{project}", Audience::CallersOf(PROJECTS)),
     section(
         "/studies",
-        Audience::Of(STUDIES),
+        Audience::CallersOf(STUDIES),
         "Studies",
         "Ask agencies for access to a dataset, once for many jobs, and see what they say.",
     ),
-    led_to("/studies/new", Audience::Of(REQUEST)),
-    led_to("/studies/{study}", Audience::Of(STUDIES)),
-    led_to("/studies/{study}/close", Audience::Of(CLOSE)),
+    unlisted("/studies/new", Audience::CallersOf(REQUEST)),
+    unlisted("/studies/{study}", Audience::CallersOf(STUDIES)),
+    unlisted("/studies/{study}/close", Audience::CallersOf(CLOSE)),
     section(
         "/jobs",
-        Audience::Of(LIST),
+        Audience::CallersOf(LIST),
         "Jobs",
         "See running and waiting jobs, their costs and their models.",
     ),
-    led_to("/jobs/{job}", Audience::Of(STATUS)),
-    led_to("/jobs/{job}/cancel", Audience::Of(CANCEL)),
+    unlisted("/jobs/{job}", Audience::CallersOf(STATUS)),
+    unlisted("/jobs/{job}/cancel", Audience::CallersOf(CANCEL)),
     // Any user who may see jobs can obtain a model card's content. The files need their own permissions.
-    led_to("/models/{job}", Audience::Of(STATUS)),
-    led_to("/models/{job}/release.tar", Audience::Of(RELEASE)),
-    led_to("/models/{job}/{*file}", Audience::Of(MODEL)),
+    unlisted("/models/{job}", Audience::CallersOf(STATUS)),
+    unlisted("/models/{job}/release.tar", Audience::CallersOf(RELEASE)),
+    unlisted("/models/{job}/{*file}", Audience::CallersOf(MODEL)),
     section(
         "/notifications",
-        Audience::Of(NOTIFICATIONS),
+        Audience::CallersOf(NOTIFICATIONS),
         "Notifications",
         "See what has happened to your studies and jobs, and choose where that is mailed.",
     ),
     // No call lists people, so the page is for the role that manages members.
     section(
         "/operations",
-        Audience::Of(REVOKE),
+        Audience::CallersOf(REVOKE),
         "Operations",
         "Check health, certificates and versions, and see all agencies, people and projects.",
     ),
 ];
 
 /// The rules for the pages of the organisation's sign-in. `/connect` does its own authorisation.
-const OF_ORGANISATION: &[Rule] = &[
-    led_to("/sign-in", Audience::Everybody),
-    led_to("/sign-in/back", Audience::Everybody),
-    led_to("/sign-in/logout", Audience::Everybody),
-    led_to("/sign-out", Audience::Everybody),
-    led_to("/connect", Audience::Everybody),
-    led_to("/connect/begin", Audience::Everybody),
-    led_to("/connect/answer", Audience::Everybody),
+const SIGN_IN_PAGES: &[Rule] = &[
+    unlisted("/sign-in", Audience::Everybody),
+    unlisted("/sign-in/back", Audience::Everybody),
+    unlisted("/sign-in/logout", Audience::Everybody),
+    unlisted("/sign-out", Audience::Everybody),
+    unlisted("/connect", Audience::Everybody),
+    unlisted("/connect/begin", Audience::Everybody),
+    unlisted("/connect/answer", Audience::Everybody),
 ];
 
-const fn led_to(path: &'static str, audience: Audience) -> Rule {
+const fn unlisted(path: &'static str, audience: Audience) -> Rule {
     Rule { path, audience, section: None }
 }
 
@@ -150,16 +150,16 @@ const fn section(
 
 impl Rule {
     /// Returns the rule for a route pattern.
-    pub fn of(path: &str) -> Option<&'static Self> {
-        PAGES.iter().chain(OF_ORGANISATION).find(|rule| rule.path == path)
+    pub fn for_path(path: &str) -> Option<&'static Self> {
+        PAGES.iter().chain(SIGN_IN_PAGES).find(|rule| rule.path == path)
     }
 
     /// Whether this kind of caller may open the page.
     pub fn admits(&self, caller: Caller, public_catalogue: bool) -> bool {
-        let may = |call| allowed(call).is_some_and(|callers| callers.contains(&caller));
+        let may = |call| allowed_callers(call).is_some_and(|callers| callers.contains(&caller));
         match self.audience {
             Audience::Everybody => true,
-            Audience::Of(call) => may(call),
+            Audience::CallersOf(call) => may(call),
             Audience::Catalogue => public_catalogue || may(SEARCH),
         }
     }
@@ -172,10 +172,11 @@ mod tests {
 
     #[test]
     fn a_page_is_for_those_who_may_make_its_call() {
-        let admits = |path: &str, caller, public| Rule::of(path).unwrap().admits(caller, public);
+        let admits =
+            |path: &str, caller, public| Rule::for_path(path).unwrap().admits(caller, public);
         for rule in PAGES {
-            if let Audience::Of(call) = rule.audience {
-                assert!(allowed(call).is_some(), "{}: there is no call {call}", rule.path);
+            if let Audience::CallersOf(call) = rule.audience {
+                assert!(allowed_callers(call).is_some(), "{}: there is no call {call}", rule.path);
                 assert!(!rule.admits(Caller::Anonymous, true), "{}", rule.path);
             }
             // Agencies have their node and its desk.
@@ -193,6 +194,6 @@ mod tests {
         assert!(admits("/answers/{job}", auditor, false) && !admits("/ask", auditor, false));
         assert!(admits("/data.json", Caller::Anonymous, true));
         assert!(!admits("/data.json", Caller::Anonymous, false));
-        assert!(Rule::of("/anything").is_none());
+        assert!(Rule::for_path("/anything").is_none());
     }
 }

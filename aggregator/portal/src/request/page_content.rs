@@ -16,7 +16,7 @@ pub type PageContent = web::PageContent<Markup>;
 
 /// An error page with the cause and the remedy.
 #[derive(Debug)]
-pub struct Problem(PageContent);
+pub struct ErrorPage(PageContent);
 
 /// Returns a text response with this media type.
 pub fn file(kind: &'static str, text: String) -> Response {
@@ -33,54 +33,53 @@ pub fn download(kind: &'static str, name: &str, content: Body) -> Response {
 }
 
 /// Returns a streamed download. `bytes` is sent as its length, so that clients detect truncation.
-pub fn download_pieces(
+pub fn download_stream(
     name: &str,
     bytes: u64,
-    pieces: impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static,
+    chunks: impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static,
 ) -> Response {
-    let pieces = pieces.map(|piece| {
-        piece.inspect_err(|error| tracing::error!("a download failed: {error:#}"))
-    });
-    let mut response = download("application/octet-stream", name, Body::from_stream(pieces));
+    let chunks = chunks
+        .map(|chunk| chunk.inspect_err(|error| tracing::error!("a download failed: {error:#}")));
+    let mut response = download("application/octet-stream", name, Body::from_stream(chunks));
     response.headers_mut().insert(CONTENT_LENGTH, bytes.into());
     response
 }
 
-impl Problem {
+impl ErrorPage {
     /// Creates an error page with a title and a short message.
     pub fn new(status: StatusCode, title: &str, text: &str) -> Self {
-        Self::saying(status, title, html! { p.problem { (text) } })
+        Self::with_content(status, title, html! { p.problem { (text) } })
     }
 
     /// Creates an error page with custom content.
-    pub fn saying(status: StatusCode, title: &str, main: Markup) -> Self {
+    pub fn with_content(status: StatusCode, title: &str, main: Markup) -> Self {
         Self(PageContent { status, ..PageContent::new(title, main) })
     }
 
     /// Creates a 404 page.
-    pub fn unknown(text: &str) -> Self {
+    pub fn not_found(text: &str) -> Self {
         Self::new(StatusCode::NOT_FOUND, "There is no such page", text)
     }
 
     /// Logs an internal error and creates a page without its details.
-    pub fn broken(error: &dyn std::fmt::Display) -> Self {
+    pub fn internal(error: &dyn std::fmt::Display) -> Self {
         tracing::error!("a page of the portal: {error}");
         let text = "The aggregator cannot show this page now. Its log says why; try again later.";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", text)
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         self.0.into_response()
     }
 }
 
-impl From<OperationError> for Problem {
+impl From<OperationError> for ErrorPage {
     fn from(error: OperationError) -> Self {
         let text = error.to_string();
         match error {
-            OperationError::Unknown(_) => Self::unknown(&text),
+            OperationError::Unknown(_) => Self::not_found(&text),
             OperationError::Invalid(_) | OperationError::InvalidField { .. } => {
                 Self::new(StatusCode::BAD_REQUEST, "This is not possible", &text)
             }
@@ -92,10 +91,10 @@ impl From<OperationError> for Problem {
     }
 }
 
-impl From<StoreError> for Problem {
+impl From<StoreError> for ErrorPage {
     fn from(error: StoreError) -> Self {
-        let mut problem = Self::broken(&error);
-        if error.failure_cause() == FailureCause::Away {
+        let mut problem = Self::internal(&error);
+        if error.failure_cause() == FailureCause::Unreachable {
             let why = "Its database or object store is not responding. Jobs are stalled, and resume automatically once it responds.";
             problem.0.main = html! { (problem.0.main) p { (why) } };
         }
@@ -111,9 +110,9 @@ mod tests {
     fn a_page_says_that_jobs_stand_still_and_not_where_the_database_is() {
         let page = |cause| {
             let (database, error) = ("at db.example".to_owned(), "no answer".to_owned());
-            Problem::from(StoreError::Server { database, cause, error }).0.main.into_string()
+            ErrorPage::from(StoreError::Server { database, cause, error }).0.main.into_string()
         };
-        let away = page(FailureCause::Away);
+        let away = page(FailureCause::Unreachable);
         assert!(away.contains("are stalled") && !away.contains("db.example"), "{away}");
         assert!(!page(FailureCause::Operation).contains("are stalled"));
     }

@@ -16,17 +16,17 @@ use tributary_store::access::sessions::StoredSession;
 use tributary_store::{Store, StoreError};
 use tributary_transport::{Member, RevocationList};
 
-use super::page_content::Problem;
+use super::page_content::ErrorPage;
 
 /// How long a session lasts at most, seconds.
-const LIFETIME: i64 = 8 * 3600;
+const MAX_SESSION_SECONDS: i64 = 8 * 3600;
 
 /// The domain separator of a cookie's stored hash.
-const STORED: &str = "session";
+const SESSION_HASH_DOMAIN: &str = "session";
 
 /// The user of a session.
 #[derive(Debug, Clone)]
-pub struct Guest {
+pub struct SessionUser {
     /// The person.
     pub member: Member,
     /// When the session began.
@@ -35,26 +35,26 @@ pub struct Guest {
     pub is_vouched: bool,
 }
 
-impl Guest {
+impl SessionUser {
     /// Wraps a download so that it fails once the user is revoked, like their other connections.
-    pub fn while_let_in<T>(
+    pub fn until_revoked<T>(
         self,
-        refused: RevocationList,
-        pieces: impl Stream<Item = anyhow::Result<T>>,
+        revocations: RevocationList,
+        chunks: impl Stream<Item = anyhow::Result<T>>,
     ) -> impl Stream<Item = anyhow::Result<T>> {
-        pieces.map(move |piece| {
+        chunks.map(move |chunk| {
             ensure!(
-                !refused.ends_session(&self.member, self.since),
+                !revocations.ends_session(&self.member, self.since),
                 "the user was revoked during the download"
             );
-            piece
+            chunk
         })
     }
 }
 
 /// The method by which a user signed in.
 #[derive(Debug, Clone, Copy)]
-pub enum Entrance {
+pub enum SignInMethod {
     /// By a link.
     Link,
     /// By the provider, whose authentication is valid for this many seconds.
@@ -74,51 +74,65 @@ impl Sessions {
     }
 
     /// Returns the session that a request's cookie identifies.
-    pub async fn find(&self, headers: &HeaderMap) -> Result<Option<Session<Guest>>, StoreError> {
-        let Some(secret) = self.cookie.read(headers).map(Secret::of) else { return Ok(None) };
-        let stored = self.store.session(&secret.hash(STORED), unix_now()).await?;
-        Ok(stored.and_then(|StoredSession { member, since, is_vouched, .. }| {
-            let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
-            let who = Guest { member: member.parse().ok()?, since, is_vouched };
-            Some(Session { who, form_token: hex::encode(secret.hash("form")) })
-        }))
+    pub async fn find(
+        &self,
+        headers: &HeaderMap,
+    ) -> Result<Option<Session<SessionUser>>, StoreError> {
+        let Some(secret) = self.cookie.read(headers).map(Secret::new) else { return Ok(None) };
+        let stored = self.store.session(&secret.hash(SESSION_HASH_DOMAIN), unix_now()).await?;
+        Ok(stored.and_then(
+            |StoredSession { member, since, is_single_sign_on: is_vouched, .. }| {
+                let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
+                let who = SessionUser { member: member.parse().ok()?, since, is_vouched };
+                Some(Session { user: who, form_token: hex::encode(secret.hash("form")) })
+            },
+        ))
     }
 
     /// Starts a session and sets its cookie on `response`, replacing the request's current session.
-    pub async fn enter(
+    pub async fn sign_in(
         &self,
         headers: &HeaderMap,
         member: &Member,
-        by: Entrance,
-        answer: Response,
-    ) -> Result<Response, Problem> {
+        by: SignInMethod,
+        response: Response,
+    ) -> Result<Response, ErrorPage> {
         self.close(headers).await?;
         let (member, since) = (member.to_string(), unix_now());
         let seconds = match by {
-            Entrance::Provider(seconds) => seconds,
+            SignInMethod::Provider(seconds) => seconds,
             // A provider user's link was created with a certificate, and the session must not outlast it.
-            Entrance::Link if self.store.has_account(&member).await? => {
+            SignInMethod::Link if self.store.has_account(&member).await? => {
                 self.store.certified_until(&member).await?.map_or(0, |until| until - since)
             }
-            Entrance::Link => LIFETIME,
+            SignInMethod::Link => MAX_SESSION_SECONDS,
         };
         let (seconds, is_vouched) =
-            (seconds.clamp(0, LIFETIME), matches!(by, Entrance::Provider(_)));
-        let secret = Secret::draw().map_err(|problem| Problem::broken(&problem))?;
-        let session = StoredSession { member, since, ends_at: since + seconds, is_vouched };
-        self.store.put_session(&secret.hash(STORED), &session).await?;
-        Ok(self.cookie.set(secret.reveal(), seconds, answer))
+            (seconds.clamp(0, MAX_SESSION_SECONDS), matches!(by, SignInMethod::Provider(_)));
+        let secret = Secret::generate().map_err(|problem| ErrorPage::internal(&problem))?;
+        let session = StoredSession {
+            member,
+            since,
+            ends_at: since + seconds,
+            is_single_sign_on: is_vouched,
+        };
+        self.store.put_session(&secret.hash(SESSION_HASH_DOMAIN), &session).await?;
+        Ok(self.cookie.set(secret.reveal(), seconds, response))
     }
 
     /// Signs out the session that these headers identify, with this response.
-    pub async fn leave(&self, headers: &HeaderMap, answer: Response) -> Result<Response, Problem> {
+    pub async fn sign_out(
+        &self,
+        headers: &HeaderMap,
+        response: Response,
+    ) -> Result<Response, ErrorPage> {
         self.close(headers).await?;
-        Ok(self.cookie.forget(answer))
+        Ok(self.cookie.clear(response))
     }
 
     async fn close(&self, headers: &HeaderMap) -> Result<(), StoreError> {
-        match self.cookie.read(headers).map(Secret::of) {
-            Some(secret) => self.store.end_session(&secret.hash(STORED)).await,
+        match self.cookie.read(headers).map(Secret::new) {
+            Some(secret) => self.store.end_session(&secret.hash(SESSION_HASH_DOMAIN)).await,
             None => Ok(()),
         }
     }
@@ -135,13 +149,14 @@ mod tests {
     #[tokio::test]
     async fn a_download_ends_with_the_role_of_its_reader() {
         let member: Member = "researcher/ada".parse().unwrap();
-        let who = Guest { member: member.clone(), since: SystemTime::now(), is_vouched: false };
-        let refused = Revocations::new(RevocationSet::default());
-        let pieces = tokio_stream::iter([1, 2].map(Ok));
-        let mut pieces = pin!(who.while_let_in(refused.list(), pieces));
-        assert!(pieces.next().await.unwrap().is_ok());
+        let who =
+            SessionUser { member: member.clone(), since: SystemTime::now(), is_vouched: false };
+        let revocations = Revocations::new(RevocationSet::default());
+        let chunks = tokio_stream::iter([1, 2].map(Ok));
+        let mut chunks = pin!(who.until_revoked(revocations.list(), chunks));
+        assert!(chunks.next().await.unwrap().is_ok());
         let gone = RevocationSet { members: [member].into(), ..RevocationSet::default() };
-        assert!(refused.replace(gone));
-        assert!(pieces.next().await.unwrap().is_err());
+        assert!(revocations.replace(gone));
+        assert!(chunks.next().await.unwrap().is_err());
     }
 }

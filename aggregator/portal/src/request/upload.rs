@@ -13,7 +13,7 @@ use tokio_stream::StreamExt as _;
 use tributary_daemon::web::Session;
 use tributary_wire::limits::MAX_JOB_BYTES;
 
-use super::page_content::Problem;
+use super::page_content::ErrorPage;
 
 /// Largest request body. UTF-16 and Windows line ends can double the size of a job file.
 const MAX_BODY_BYTES: usize = 2 * MAX_JOB_BYTES + 64 * 1024;
@@ -49,7 +49,7 @@ impl Upload {
     ///
     /// # Errors
     /// `413` for a body that is too large, and `403` for one that is malformed or lacks the session's token.
-    pub async fn attach<T>(session: &Session<T>, request: Request) -> Result<Request, Problem> {
+    pub async fn attach<T>(session: &Session<T>, request: Request) -> Result<Request, ErrorPage> {
         let (parts, body) = request.into_parts();
         let (mut chunks, mut kept, mut total) = (body.into_data_stream(), Vec::new(), 0_usize);
         while let Some(chunk) = chunks.next().await {
@@ -66,7 +66,7 @@ impl Upload {
                 p.problem { "Nothing was submitted: " (too_large()) "." }
                 p { a href="/train/file" { "Choose another file" } }
             };
-            return Err(Problem::saying(
+            return Err(ErrorPage::with_content(
                 StatusCode::PAYLOAD_TOO_LARGE,
                 "The file is too large",
                 main,
@@ -74,7 +74,7 @@ impl Upload {
         }
         let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         let upload = Self::parse(kind.unwrap_or_default(), kept).await;
-        let upload = upload.filter(|upload| session.allows(&upload.text("token")));
+        let upload = upload.filter(|upload| session.has_form_token(&upload.text("token")));
         let mut request = Request::from_parts(parts, axum::body::Body::empty());
         request.extensions_mut().insert(upload.ok_or_else(not_from_this_session)?);
         Ok(request)
@@ -158,9 +158,9 @@ fn too_large() -> String {
     )
 }
 
-fn not_from_this_session() -> Problem {
+fn not_from_this_session() -> ErrorPage {
     let text = "The form was not sent from a page of this session, or did not arrive whole. Open its page again.";
-    Problem::new(StatusCode::FORBIDDEN, "Nothing was changed", text)
+    ErrorPage::new(StatusCode::FORBIDDEN, "Nothing was changed", text)
 }
 
 #[cfg(test)]

@@ -6,15 +6,15 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use maud::{Markup, html};
-use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::view::{LOCAL, View};
 use tributary_daemon::web::Session;
 use tributary_transport::access::Caller;
 use tributary_transport::{Member, PeerIdentity};
 
 use super::access::{PAGES, Rule, Section};
-use super::page_content::Problem;
-use super::sessions::Guest;
+use super::page_content::ErrorPage;
+use super::sessions::SessionUser;
 use crate::Portal;
 
 /// A signed-in or anonymous visitor.
@@ -23,30 +23,30 @@ pub struct Visitor {
     /// The portal's shared state.
     pub portal: Arc<Portal>,
     /// The session, or `None` for an anonymous visitor.
-    pub session: Option<Session<Guest>>,
+    pub session: Option<Session<SessionUser>>,
 }
 
 impl<S: Sync> FromRequestParts<S> for Visitor {
-    type Rejection = Problem;
+    type Rejection = ErrorPage;
 
-    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Problem> {
-        request.extensions.remove().ok_or_else(sign_in)
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, ErrorPage> {
+        request.extensions.remove().ok_or_else(sign_in_required)
     }
 }
 
 impl Visitor {
     /// Returns the signed-in member, if any.
     pub fn member(&self) -> Option<&Member> {
-        self.session.as_ref().map(|session| &session.who.member)
+        self.session.as_ref().map(|session| &session.user.member)
     }
 
     /// Returns the signed-in member and the CSRF token for their forms.
     ///
     /// # Errors
     /// If the visitor is anonymous.
-    pub fn person(&self) -> Result<(&Member, &str), Problem> {
-        let session = self.session.as_ref().ok_or_else(sign_in)?;
-        Ok((&session.who.member, &session.form_token))
+    pub fn require_member(&self) -> Result<(&Member, &str), ErrorPage> {
+        let session = self.session.as_ref().ok_or_else(sign_in_required)?;
+        Ok((&session.user.member, &session.form_token))
     }
 
     /// Whether the visitor is this submitter. The local operator's session owns the work submitted by local commands.
@@ -57,19 +57,20 @@ impl Visitor {
 
     /// Returns the visitor's view of the state.
     pub fn view(&self) -> View {
-        View::of(&self.portal.store, self.member())
+        View::for_member(&self.portal.store, self.member())
     }
 
     /// Whether the visitor may open the page with this path in [`PAGES`].
-    pub fn admits(&self, path: &str) -> bool {
+    pub fn may_open(&self, path: &str) -> bool {
         let identity = self.member().cloned().map_or(PeerIdentity::Anonymous, PeerIdentity::Member);
         let is_public = self.portal.public_catalogue;
-        Rule::of(path).is_some_and(|rule| rule.admits(Caller::of(&identity), is_public))
+        Rule::for_path(path)
+            .is_some_and(|rule| rule.admits(Caller::from_identity(&identity), is_public))
     }
 
     /// Returns the navigation entries that the visitor may open, with their paths.
     pub fn sections(&self) -> impl Iterator<Item = (&'static str, Section)> {
-        let own = PAGES.iter().filter(|rule| self.admits(rule.path));
+        let own = PAGES.iter().filter(|rule| self.may_open(rule.path));
         own.filter_map(|rule| Some((rule.path, rule.section?)))
     }
 
@@ -77,22 +78,22 @@ impl Visitor {
     ///
     /// # Errors
     /// If the visitor is anonymous.
-    pub fn actor(&self) -> Result<Actor, Problem> {
-        Ok(Actor::new(self.portal.identity.clone(), self.person()?.0.to_string()))
+    pub fn actor(&self) -> Result<Actor, ErrorPage> {
+        Ok(Actor::new(self.portal.identity.clone(), self.require_member()?.0.to_string()))
     }
 
     /// Appends an audit event in the visitor's name.
     ///
     /// # Errors
     /// If the visitor is anonymous, or from the store.
-    pub async fn note(&self, act: Act) -> Result<(), Problem> {
-        Ok(self.actor()?.note(&self.portal.store, act).await?)
+    pub async fn log_event(&self, event: AuditEvent) -> Result<(), ErrorPage> {
+        Ok(self.actor()?.log_event(&self.portal.store, event).await?)
     }
 }
 
 /// Returns the error page that asks a visitor to sign in.
-pub fn sign_in() -> Problem {
-    Problem::saying(StatusCode::UNAUTHORIZED, "Sign in", how_to_sign_in())
+pub fn sign_in_required() -> ErrorPage {
+    ErrorPage::with_content(StatusCode::UNAUTHORIZED, "Sign in", how_to_sign_in())
 }
 
 /// Renders the sign-in instructions.

@@ -18,7 +18,7 @@ async fn an_answer_is_drawn_and_each_figure_can_be_taken_as_a_picture() {
     assert_eq!(header(&picture, "content-type"), "image/svg+xml");
     assert!(header(&picture, "content-disposition").starts_with("attachment"));
     assert!(picture.contains("Dataset flights of 6 agencies, on 2026-12-01."), "{picture}");
-    let record = site.store.own_record().await.unwrap();
+    let record = site.store.audit_log().await.unwrap();
     assert!(record.last().unwrap().contains("evidence-given"), "{record:?}");
     for name in ["column-1.svg", "column-0.svg", "column-9.svg", "column-+2.svg", "column-.svg"] {
         assert_eq!(status(&site.get(&format!("{place}/{name}"), &eve).await), 404, "{name}");

@@ -13,7 +13,10 @@ async fn pages_show_why_a_model_stays_and_who_let_it_out() {
     let files = ["/models/unfair/model.safetensors", "/models/unfair/release.tar"];
     for path in files {
         let refused = site.get(path, &ada).await;
-        assert!(status(&refused) == 409 && refused.contains("did not pass its fairness gate"), "{refused}");
+        assert!(
+            status(&refused) == 409 && refused.contains("did not pass its fairness gate"),
+            "{refused}"
+        );
     }
     for path in ["/models/unfair", "/jobs/unfair"] {
         let page = site.get(path, &ada).await;

@@ -66,13 +66,13 @@ impl Site {
         let config = Config::parse(&config).unwrap();
         let refused = Revocations::new(RevocationSet::default());
         let settings = config.portal.as_ref().unwrap();
-        let data_dir = DataDir::at(folder.path());
+        let data_dir = DataDir::new_unchecked(folder.path());
         let portal =
             Portal::new(store.clone(), key.clone(), refused.list(), &config, settings, data_dir);
         let releases = portal.releases.clone();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(Listening { listener, tls: None }.serve(portal));
+        tokio::spawn(PortalListener { listener, tls: None }.serve(portal));
         Self { address, store, refused, actor, key, asked, study, releases, _folder: folder }
     }
 
@@ -113,7 +113,14 @@ impl Site {
     /// Creates a sign-in link for `member`.
     async fn link(&self, member: &str) -> String {
         let member: Member = member.parse().unwrap();
-        let link = links::make(&self.store, Some(""), &member, links::AT_ONCE, &self.actor).await;
+        let link = links::issue_link(
+            &self.store,
+            Some(""),
+            &member,
+            links::IMMEDIATE_VALIDITY,
+            &self.actor,
+        )
+        .await;
         link.unwrap().link.to_string()
     }
 
@@ -144,7 +151,7 @@ async fn each_page_is_for_those_whom_the_table_names() {
             visitors.push((Caller::Person(role), site.enter(&format!("{role}/ada")).await));
         }
         // The sign-out route accepts only form submissions.
-        for rule in PAGES.iter().filter(|rule| rule.path != LEAVE) {
+        for rule in PAGES.iter().filter(|rule| rule.path != SIGN_OUT_FORM_PATH) {
             let address = rule
                 .path
                 .replace("{agency}/{dataset}", "nih/flights")
@@ -186,7 +193,7 @@ async fn a_link_signs_in_once_and_looking_at_it_does_not_use_it_up() {
     assert!(status(&second) == 403 && second.contains("was used before"), "{second}");
     assert_eq!(header(&second, "set-cookie"), "");
     assert_eq!(status(&site.send("POST", "/enter/00", "", "").await), 403);
-    let record = site.store.own_record().await.unwrap().join("\n");
+    let record = site.store.audit_log().await.unwrap().join("\n");
     assert!(record.contains("link-issued") && record.contains("signed-in"), "{record}");
     let secret = link.rsplit('/').next().unwrap();
     assert!(secret.len() == 64 && !record.contains(secret));
@@ -213,13 +220,21 @@ async fn a_form_needs_the_token_of_its_session() {
     let (ada, eve) = (site.enter("researcher/ada").await, site.enter("researcher/eve").await);
     let foreign = format!("token={}", site.token(&eve).await);
     for wrong in [String::new(), "token=".to_owned(), foreign] {
-        let answer = site.send("POST", LEAVE, &ada, &wrong).await;
+        let answer = site.send("POST", SIGN_OUT_FORM_PATH, &ada, &wrong).await;
         assert!(status(&answer) == 403 && answer.contains("Nothing was changed"), "{answer}");
     }
-    assert_eq!(status(&site.send("POST", LEAVE, "", "").await), 403, "without a session");
-    assert_eq!(header(&site.get(LEAVE, &ada).await, "location"), "/", "a look signs nobody out");
+    assert_eq!(
+        status(&site.send("POST", SIGN_OUT_FORM_PATH, "", "").await),
+        403,
+        "without a session"
+    );
+    assert_eq!(
+        header(&site.get(SIGN_OUT_FORM_PATH, &ada).await, "location"),
+        "/",
+        "a look signs nobody out"
+    );
     assert_eq!(status(&site.get("/jobs", &ada).await), 200);
-    assert_eq!(status(&site.post(LEAVE, &ada, "").await), 303);
+    assert_eq!(status(&site.post(SIGN_OUT_FORM_PATH, &ada, "").await), 303);
     assert_eq!(status(&site.get("/jobs", &ada).await), 401);
 }
 
@@ -287,7 +302,7 @@ async fn jobs_and_models_say_how_they_stand() {
     assert!(!site.get("/models/over", &auditor).await.contains(file));
     let model = site.get(file, &ada).await;
     assert!(header(&model, "content-disposition").contains("model.safetensors"));
-    let record = site.store.own_record().await.unwrap();
+    let record = site.store.audit_log().await.unwrap();
     assert!(record.last().unwrap().contains("model-released"), "{record:?}");
     let waits = site.get("/models/waits", &ada).await;
     assert!(waits.contains("does not leave the aggregator"), "{waits}");
@@ -300,6 +315,6 @@ async fn without_pages_there_are_no_links() {
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
     let ada: Member = "researcher/ada".parse().unwrap();
-    let link = links::make(&store, None, &ada, Duration::from_secs(9), &actor).await;
+    let link = links::issue_link(&store, None, &ada, Duration::from_secs(9), &actor).await;
     assert!(link.unwrap_err().to_string().contains("[portal]"));
 }

@@ -2,8 +2,8 @@
 
 use tributary_control_plane::unix_now;
 use tributary_store::access::details::{OPERATOR, PersonDetails};
-use tributary_store::{Connected, NewCertificate};
-use tributary_value::calendar::{DAY, utc_day};
+use tributary_store::{ConnectedAgency, NewCertificate};
+use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 
 use super::*;
 
@@ -25,7 +25,11 @@ async fn enrol(store: &Store, agency: &str, seed: u8, ends_at: i64) {
         ends_at,
     };
     let key = scene::key(seed).verifying_key().0;
-    store.enrol(&[seed; 32], Some(&key), &certificate, ends_at - 90 * DAY).await.unwrap().unwrap();
+    store
+        .enrol(&[seed; 32], Some(&key), &certificate, ends_at - 90 * SECONDS_PER_DAY)
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 #[tokio::test]
@@ -44,7 +48,7 @@ async fn it_shows_absent_agencies_expiring_certificates_versions_people_and_proj
     let site = Site::start("").await;
     let (bob, now) = (site.enter("operator/bob").await, unix_now());
     for member in ["operator/bob", "researcher/ada"] {
-        site.store.let_in(member, now).await.unwrap();
+        site.store.admit_person(member, now).await.unwrap();
     }
     fixtures::projects::create(&site.store, "ours", "").await.unwrap();
     let details = PersonDetails {
@@ -58,12 +62,12 @@ async fn it_shows_absent_agencies_expiring_certificates_versions_people_and_proj
     assert!(section(&page, "Health").contains("healthy") && page.contains("6 of 6"), "{page}");
 
     for (agency, seed, days) in [("due", 20, 3), ("soon", 21, 20), ("later", 22, 80)] {
-        enrol(&site.store, agency, seed, now + days * DAY + 3600).await;
+        enrol(&site.store, agency, seed, now + days * SECONDS_PER_DAY + 3600).await;
     }
-    let session = Connected { agency: "later".into(), since: 1, software: SCRIPT.into() };
+    let session = ConnectedAgency { agency: "later".into(), since: 1, software: SCRIPT.into() };
     site.store.change_connected("", &[session], Some(&["va".to_owned()])).await.unwrap();
     let page = site.get("/operations", &bob).await;
-    let expires = utc_day(now + 3 * DAY + 3600);
+    let expires = format_utc_date(now + 3 * SECONDS_PER_DAY + 3600);
     for (heading, parts) in [
         (
             "Health",

@@ -12,7 +12,7 @@ fn part<'a>(page: &'a str, heading: &str) -> &'a str {
 }
 
 /// Stores an agency's answer to the study of `researcher/ada`, given `ago` days ago and valid for `days` more.
-async fn says(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
+async fn store_answer(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
     let mut hash = [0; 32];
     hex::decode_to_slice(&site.study, &mut hash).unwrap();
     let (at, until) = (unix_now() - ago * 86_400, unix_now() + days * 86_400);
@@ -29,9 +29,9 @@ async fn says(site: &Site, agency: &str, answer: &str, ago: i64, days: i64) {
 #[tokio::test]
 async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     let site = Site::start("public_catalogue = true").await;
-    says(&site, "nih", "approved", 1, 3).await;
-    says(&site, "cdc", "approved", 40, 300).await;
-    says(&site, "va", "refused", 2, 0).await;
+    store_answer(&site, "nih", "approved", 1, 3).await;
+    store_answer(&site, "cdc", "approved", 40, 300).await;
+    store_answer(&site, "va", "refused", 2, 0).await;
     let mut connected = site.store.connected().await.unwrap();
     connected.retain(|one| one.agency != "hud");
     site.store.change_connected("", &connected, None).await.unwrap();
@@ -121,7 +121,7 @@ async fn whoever_asks_without_a_study_is_told_of_the_one_that_they_have_or_need(
     assert!(offer(&bob, "").await.contains("require a study, and you have none"));
     assert!(offer(&ada, "").await.contains("No agency has approved your study"));
     for agency in ["nih", "va", "doe", "hud"] {
-        says(&site, agency, "approved", 0, 99).await;
+        store_answer(&site, agency, "approved", 0, 99).await;
     }
     let covers = offer(&ada, "").await;
     assert!(covers.contains(&format!("name=\"study\" value=\"{}\"", site.study)), "{covers}");

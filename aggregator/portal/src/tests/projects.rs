@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tokio_stream::StreamExt as _;
 use tonic::Request;
-use tributary_control_plane::api::control::{ControlService, Served};
+use tributary_control_plane::api::control::{ControlService, ServiceLocation};
 use tributary_store::Commit;
 use tributary_transport::PeerIdentity;
 use tributary_transport::access::ACCESS;
@@ -22,7 +22,7 @@ const INSIDERS: [&str; 3] = [ADA, "operator/joe", "auditor/joe"];
 
 /// The site with the project `cardio` of [`ADA`]: the query, `hidden-model`, `hidden-runs` and a study are its own, and
 /// `open` waits for one of them. Returns the study's hash.
-async fn walled() -> (Site, String) {
+async fn site_with_project() -> (Site, String) {
     let site = Site::start("public_catalogue = true").await;
     let store = &site.store;
     create(store, "cardio", "").await.unwrap();
@@ -43,21 +43,24 @@ async fn walled() -> (Site, String) {
 }
 
 /// Whether a text reveals anything about the project.
-fn tells(text: &str, site: &Site, study: &str) -> bool {
+fn reveals_project(text: &str, site: &Site, study: &str) -> bool {
     let words = ["cardio", "hidden-", "Hidden study", &site.asked, &study[..12]];
     words.iter().any(|word| text.contains(word))
 }
 
 #[tokio::test]
 async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent() {
-    let (site, study) = walled().await;
+    let (site, study) = site_with_project().await;
     let eve = site.enter(EVE).await;
     let mut insiders = Vec::new();
     for who in INSIDERS {
         insiders.push((who.parse::<Member>().unwrap(), site.enter(who).await));
     }
     let absent_study = "0".repeat(64);
-    for rule in PAGES.iter().filter(|rule| rule.path != LEAVE && !rule.path.contains("{secret}")) {
+    for rule in PAGES
+        .iter()
+        .filter(|rule| rule.path != SIGN_OUT_FORM_PATH && !rule.path.contains("{secret}"))
+    {
         let job = match rule.path {
             path if path.starts_with("/answers") => site.asked.as_str(),
             path if path.ends_with("cancel") => "hidden-runs",
@@ -75,7 +78,7 @@ async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
         else {
             for cookie in [eve.as_str(), ""] {
                 let page = site.get(&address, cookie).await;
-                assert!(!tells(&page, &site, &study), "{address}: {page}");
+                assert!(!reveals_project(&page, &site, &study), "{address}: {page}");
             }
             continue;
         };
@@ -86,20 +89,23 @@ async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
         assert_eq!(body(&page).replace(hidden, absent), body(&other), "{there}");
         assert!([404, 405].contains(&status(&site.post(&there, &eve, "").await)), "{there}");
         for (member, cookie) in &insiders {
-            let caller = Caller::of(&PeerIdentity::Member(member.clone()));
+            let caller = Caller::from_identity(&PeerIdentity::Member(member.clone()));
             let expected = if rule.admits(caller, true) { 200 } else { 403 };
             let page = site.get(&there, cookie).await;
             assert_eq!(status(&page), expected, "{member}, {there}: {page}");
         }
     }
     // Lists, a job that waits for a hidden job, and a repeated query.
-    let ask = pages::questions::ask::address(scene::SQL) + "&project=none";
+    let ask = pages::questions::ask::form_url(scene::SQL) + "&project=none";
     for address in ["/jobs", "/jobs?words=toy", "/jobs/open", "/studies", "/projects", &ask] {
         let page = site.get(address, &eve).await;
-        assert!(status(&page) == 200 && !tells(&page, &site, &study), "{address}: {page}");
+        assert!(
+            status(&page) == 200 && !reveals_project(&page, &site, &study),
+            "{address}: {page}"
+        );
         for (member, cookie) in &insiders[..2] {
             let page = site.get(address, cookie).await;
-            assert!(tells(&page, &site, &study), "{member}, {address}: {page}");
+            assert!(reveals_project(&page, &site, &study), "{member}, {address}: {page}");
         }
     }
     assert!(!site.get(&ask, &eve).await.contains("asked before"));
@@ -121,9 +127,9 @@ async fn the_first_page_has_a_project_while_it_waits_for_agencies() {
 
 #[tokio::test]
 async fn what_a_member_asks_by_a_form_is_the_projects() {
-    let (site, _) = walled().await;
+    let (site, _) = site_with_project().await;
     let ada = site.enter(ADA).await;
-    let question = pages::questions::ask::address(scene::SQL);
+    let question = pages::questions::ask::form_url(scene::SQL);
     assert!(site.get(&question, &ada).await.contains("It is asked in project cardio"));
     let asked = site.post("/ask", &ada, question.split_once('?').unwrap().1).await;
     let job = header(&asked, "location").strip_prefix("/answers/").unwrap();
@@ -220,13 +226,13 @@ async fn call(
 
 #[tokio::test]
 async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent() {
-    let (site, study) = walled().await;
+    let (site, study) = site_with_project().await;
     let service = ControlService {
-        dir: DataDir::at(site._folder.path()),
+        dir: DataDir::new_unchecked(site._folder.path()),
         store: site.store.clone(),
         portal: None,
         identity: Arc::new(Identity::generate().unwrap()),
-        served: Served::NotYet,
+        location: ServiceLocation::NotRunning,
     };
     let absent_study = "0".repeat(64);
     for (path, callers) in ACCESS {
@@ -235,9 +241,10 @@ async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
         let Some(hidden) = call(&service, (name, EVE), job, &study).await else { continue };
         let absent = call(&service, (name, EVE), "absent", &absent_study).await.unwrap();
         assert_eq!(hidden.replace(job, "absent").replace(&study, &absent_study), absent, "{name}");
-        assert!(!tells(&absent, &site, &study), "{name}: {absent}");
+        assert!(!reveals_project(&absent, &site, &study), "{name}: {absent}");
         for who in INSIDERS {
-            if callers.contains(&Caller::of(&PeerIdentity::Member(who.parse().unwrap()))) {
+            if callers.contains(&Caller::from_identity(&PeerIdentity::Member(who.parse().unwrap())))
+            {
                 let said = call(&service, (name, who), job, &study).await.unwrap();
                 assert!(said != hidden && !said.contains("NotFound"), "{name}, {who}: {said}");
             }
@@ -251,7 +258,7 @@ async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
 fn pages_and_calls_read_nothing_around_the_view() {
     // Store calls that bypass project isolation: parts of a job that a view returned, connected agencies, and sign-in
     // data.
-    const BESIDE_THE_WALLS: &[&str] = &[
+    const EXEMPT_FROM_ISOLATION: &[&str] = &[
         "account_of",
         "certified_until",
         "clone",
@@ -283,7 +290,7 @@ fn pages_and_calls_read_nothing_around_the_view() {
         let calls = ["store.", "store()."].into_iter().flat_map(|mark| code.split(mark).skip(1));
         let calls = calls.map(|rest| rest.split('(').next().unwrap_or_default());
         let is_name = |call: &&str| call.chars().all(|c| c.is_ascii_lowercase() || c == '_');
-        let mut calls = calls.filter(is_name).filter(|call| !BESIDE_THE_WALLS.contains(call));
+        let mut calls = calls.filter(is_name).filter(|call| !EXEMPT_FROM_ISOLATION.contains(call));
         let other = ["View::whole", "Store::"].into_iter().find(|word| code.contains(word));
         calls.next().or(other).map(str::to_owned)
     };

@@ -6,13 +6,13 @@ use tributary_store::Commit;
 use super::scene::SQL;
 use super::*;
 use crate::fixtures::catalogue::in_seconds;
-use crate::pages::questions::ask::address;
+use crate::pages::questions::ask::form_url;
 
 const COUNT: &str = "SELECT COUNT(*) AS n FROM flights WHERE dep_delay > 15";
 
 /// The fields of a form with this text in it.
 fn fields(sql: &str) -> String {
-    address(sql).split_once('?').unwrap().1.to_owned()
+    form_url(sql).split_once('?').unwrap().1.to_owned()
 }
 
 #[tokio::test]
@@ -20,7 +20,7 @@ async fn a_question_says_what_it_costs_and_is_asked_once() {
     let site = Site::start("").await;
     let ada = site.enter("researcher/ada").await;
     let before = site.store.jobs().await.unwrap().len();
-    let plan = site.get(&address(COUNT), &ada).await;
+    let plan = site.get(&form_url(COUNT), &ada).await;
     for part in [
         "Cost to each agency: ",
         "How accurate the answer will be",
@@ -40,7 +40,7 @@ async fn a_question_says_what_it_costs_and_is_asked_once() {
     let waits = site.get(&answer, &ada).await;
     assert!(waits.contains("No answer yet"), "{waits}");
     assert_eq!(header(&waits, "refresh"), "1");
-    assert!(site.get(&address(COUNT), &ada).await.contains("submitted already"));
+    assert!(site.get(&form_url(COUNT), &ada).await.contains("submitted already"));
 }
 
 #[tokio::test]
@@ -69,14 +69,14 @@ async fn who_refuses_is_named_and_the_others_can_be_asked() {
 async fn what_is_wrong_stands_beside_what_was_typed() {
     let site = Site::start("").await;
     let ada = site.enter("researcher/ada").await;
-    let page = site.get(&address("SELECT AVG(dep_delya) FROM flights"), &ada).await;
+    let page = site.get(&form_url("SELECT AVG(dep_delya) FROM flights"), &ada).await;
     let marked = "SELECT AVG(<mark>dep_delya</mark>) FROM flights";
     for part in [marked, "line 1, column 12: there is no column dep_delya"] {
         assert!(page.contains(part), "{part}: {page}");
     }
     let evil = format!("SELECT {SCRIPT} FROM flights");
     for page in
-        [site.get(&address(&evil), &ada).await, site.post("/ask", &ada, &fields(&evil)).await]
+        [site.get(&form_url(&evil), &ada).await, site.post("/ask", &ada, &fields(&evil)).await]
     {
         assert!(page.contains("SELECT &lt;script&gt;alert(1)&lt;/script&gt; FROM"), "{page}");
         assert!(!page.contains("<script"), "{page}");
@@ -87,7 +87,7 @@ async fn what_is_wrong_stands_beside_what_was_typed() {
         ("&within=20&noise=5", "fill in only one of them"),
         ("&study=0000", "no study 0000"),
     ] {
-        let page = site.get(&(address(COUNT) + more), &ada).await;
+        let page = site.get(&(form_url(COUNT) + more), &ada).await;
         assert!(page.contains(says) && !page.contains("Ask 6 agencies"), "{says}: {page}");
     }
     let wrong = site.post("/ask", &ada, "sql=SELECT").await;
@@ -119,12 +119,12 @@ async fn people_with_a_role_see_the_answers_to_the_questions_of_others() {
         assert_eq!(status(&site.get(&format!("{place}/answer.exe"), &cookie).await), 404);
         assert_eq!(status(&site.get("/answers/over", &cookie).await), 404, "it trains a model");
     }
-    let record = site.store.own_record().await.unwrap();
+    let record = site.store.audit_log().await.unwrap();
     assert!(record.last().unwrap().contains("evidence-given"), "{record:?}");
 
     // A repeated query reuses the stored answer. A fresh answer costs as much as the first.
     let ada = site.enter("researcher/ada").await;
-    let known = site.get(&address(SQL), &ada).await;
+    let known = site.get(&form_url(SQL), &ada).await;
     assert!(known.contains("at no further cost") && known.contains(&place), "{known}");
     let anew = site.post(&format!("{place}/again"), &ada, "").await;
     let new = header(&anew, "location");
@@ -140,7 +140,7 @@ async fn agencies_with_another_unit_are_named_before_and_beside_the_answer() {
     assert!(!site.get(&place, &ada).await.contains(said));
     scene::offer(&site.store, "cdc", in_seconds(&scene::key(2), "cdc")).await;
     let file = format!("{place}/answer.json");
-    for path in [&address(COUNT), &place, &file] {
+    for path in [&form_url(COUNT), &place, &file] {
         let page = site.get(path, &ada).await;
         assert!(page.contains(said), "{path}: {page}");
     }

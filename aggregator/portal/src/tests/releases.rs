@@ -28,7 +28,7 @@ async fn a_signed_release_is_one_file_and_notes_who_has_it() {
     }
     assert!(site.store.exports(None).await.unwrap().is_empty(), "a look takes nothing");
 
-    let all = site.releases.clone().try_acquire_many_owned(RELEASES as u32).unwrap();
+    let all = site.releases.clone().try_acquire_many_owned(MAX_RELEASE_DOWNLOADS as u32).unwrap();
     let later = site.get("/models/over/release.tar", &ada).await;
     assert!(status(&later) == 503 && later.contains("try again in a minute"), "{later}");
     drop(all);

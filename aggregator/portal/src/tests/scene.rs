@@ -1,7 +1,7 @@
 //! Test fixtures: agencies with `flights`, an answered query and a study.
 
 use serde_json::json;
-use tributary_control_plane::query::{Inquiry, Noise};
+use tributary_control_plane::query::{Noise, PreparedQuery};
 use tributary_control_plane::view::View;
 use tributary_coordinator::record::{KIND_END, KIND_EPOCH, KIND_MANIFEST, KIND_ROUND, RoundEntry};
 use tributary_job::catalogue::card_digest;
@@ -11,10 +11,10 @@ use tributary_secagg::messages::{ResultAck, SignedMessage as _};
 use tributary_secagg::{
     Digest, NodeIndex, NodeSet, ResultQc, RoundView, VectorKind, context, vector_root,
 };
-use tributary_sql::Question;
-use tributary_store::{CertifiedState, Commit, Connected, NewCertificate, Offer, SignedCard};
+use tributary_sql::ParsedQuery;
+use tributary_store::{CertifiedState, Commit, ConnectedAgency, NewCertificate, Offer, SignedCard};
 use tributary_wire::Text;
-use tributary_wire::control::Wanted;
+use tributary_wire::control::CatalogueSearch;
 
 use super::*;
 use crate::fixtures::catalogue::published;
@@ -56,9 +56,12 @@ pub(super) async fn join(store: &Store) {
         store.enrol(&[i; 32], Some(&signing_key), &certificate, 1).await.unwrap().unwrap();
         offer(store, agency, published(&key(i), agency, "flights")).await;
     }
-    let session =
-        |agency: &str| Connected { agency: agency.into(), since: 1, software: "0.1.0".into() };
-    let all: Vec<Connected> = OTHERS.into_iter().chain(["nih"]).map(session).collect();
+    let session = |agency: &str| ConnectedAgency {
+        agency: agency.into(),
+        since: 1,
+        software: "0.1.0".into(),
+    };
+    let all: Vec<ConnectedAgency> = OTHERS.into_iter().chain(["nih"]).map(session).collect();
     store.change_connected("", &all, None).await.unwrap();
 }
 
@@ -69,16 +72,16 @@ pub(super) async fn answered(store: &Store, aggregator: &Identity) -> String {
 
 /// Stores an answered query for `sql`.
 pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str) -> String {
-    let question = Question::parse(sql).unwrap();
+    let question = ParsedQuery::parse(sql).unwrap();
     let entries = tributary_control_plane::catalogue::find(
         &View::whole(store),
-        &Wanted::Words(Text::default()),
+        &CatalogueSearch::Words(Text::default()),
     )
     .await
     .unwrap();
     let inquiry =
-        Inquiry::within(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
-    let spec = inquiry.job(&inquiry.there()).unwrap();
+        PreparedQuery::new(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
+    let spec = inquiry.job(&inquiry.connected_agencies()).unwrap();
     let id = format!("{}-1f2e3d4c", spec.name);
     let text = toml::to_string(&spec).unwrap();
     store.submit(&id, &spec.name, &text, "researcher/bob", 1, None).await.unwrap();

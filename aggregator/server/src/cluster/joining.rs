@@ -51,8 +51,11 @@ pub(super) async fn join(
     trust: Arc<Trust>,
 ) -> anyhow::Result<(Arc<Cluster>, impl Fn() -> Process + Clone + use<>)> {
     let (is_alone, since) = (config.cluster.is_none(), unix_now());
-    let name = config.cluster.as_ref().map_or_else(|| place(dir), |own| own.address.clone());
-    let others = others(store, &name, is_alone).await?;
+    let name = config
+        .cluster
+        .as_ref()
+        .map_or_else(|| default_process_name(dir), |own| own.address.clone());
+    let others = wait_for_compatible_processes(store, &name, is_alone).await?;
     if !is_alone {
         share_release_key(dir, &others)?;
     }
@@ -69,10 +72,10 @@ pub(super) async fn join(
         release_key: signed_release::key::fingerprint(&dir).ok().flatten().unwrap_or_default(),
     };
     let own = describe();
-    store.join(&own, LEASE).await?;
+    store.acquire_lease(&own, LEASE).await?;
     // Two processes that start at the same time have not seen each other before.
     if let Some(conflict) = shared.conflict(&own.name, &store.process_settings().await?) {
-        store.leave(&own).await?;
+        store.release_lease(&own).await?;
         bail!(conflict);
     }
     let others = others.into_iter().map(|other| other.name).collect();
@@ -81,7 +84,11 @@ pub(super) async fn join(
 
 /// Returns the other processes, after waiting for the lease of any incompatible one to expire: it may just have been
 /// killed.
-async fn others(store: &Store, name: &str, is_alone: bool) -> anyhow::Result<Vec<Process>> {
+async fn wait_for_compatible_processes(
+    store: &Store,
+    name: &str,
+    is_alone: bool,
+) -> anyhow::Result<Vec<Process>> {
     let until = Instant::now() + LEASE + RENEWAL;
     loop {
         let mut others = store.processes().await?;
@@ -105,9 +112,9 @@ async fn others(store: &Store, name: &str, is_alone: bool) -> anyhow::Result<Vec
 /// own at its first release.
 fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
     let (own, path) = (signed_release::key::fingerprint(dir)?, dir.release_key());
-    let mut theirs = others.iter().filter(|other| !other.release_key.is_empty());
-    if let Some(other) = theirs.clone().next()
-        && !theirs.any(|other| Some(&other.release_key) == own.as_ref())
+    let mut key_holders = others.iter().filter(|other| !other.release_key.is_empty());
+    if let Some(other) = key_holders.clone().next()
+        && !key_holders.any(|other| Some(&other.release_key) == own.as_ref())
     {
         let what = if own.is_some() { "is not the key" } else { "is missing. It is the key" };
         bail!(
@@ -120,7 +127,7 @@ fn share_release_key(dir: &DataDir, others: &[Process]) -> anyhow::Result<()> {
 }
 
 /// Returns the host name and data directory, which identify a process uniquely and across restarts.
-fn place(dir: &DataDir) -> String {
+fn default_process_name(dir: &DataDir) -> String {
     let folder = dir.path().canonicalize().unwrap_or_else(|_| dir.path().to_owned());
     format!("{}:{}", host_name(), folder.display())
 }

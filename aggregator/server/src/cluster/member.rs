@@ -53,8 +53,8 @@ impl Member {
         Ok(Self { cluster, relay, listener, own, store, lease })
     }
 
-    /// Takes sessions from the others and has `serve` listen for agencies, until something goes wrong. `serve` ends when
-    /// [`Cluster::cut_off`] returns, and is called again when the lease is back.
+    /// Takes sessions from the others and has `serve` listen for agencies, until something goes wrong. `serve` ends
+    /// when [`Cluster::wait_for_lease_loss`] returns, and is called again when the lease is back.
     pub(crate) async fn serve(
         &mut self,
         first: TcpListener,
@@ -69,7 +69,7 @@ impl Member {
             let once = async {
                 serve(listener).await?;
                 tracing::error!("this process takes no connections until its lease is renewed");
-                self.cluster.back().await;
+                self.cluster.wait_for_lease().await;
                 anyhow::Ok(listen_again(address).await)
             };
             listener = tokio::select! {
@@ -83,7 +83,7 @@ impl Member {
     pub(crate) async fn leave(self) {
         self.lease.abort();
         // If this fails, the other processes wait for the lease to expire.
-        let _ = tokio::time::timeout(RENEWAL, self.store.leave(&self.own)).await;
+        let _ = tokio::time::timeout(RENEWAL, self.store.release_lease(&self.own)).await;
     }
 }
 

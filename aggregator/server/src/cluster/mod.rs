@@ -30,12 +30,12 @@ pub struct Cluster {
     /// The name of this process.
     pub(crate) name: String,
     /// Maps each agency whose session belongs to another process to that process.
-    pub(crate) elsewhere: watch::Sender<HashMap<String, String>>,
-    known: watch::Sender<Known>,
+    pub(crate) remote_agencies: watch::Sender<HashMap<String, String>>,
+    lease_state: watch::Sender<LeaseState>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Known {
+struct LeaseState {
     /// Start of the current uninterrupted lease, or `None` while the lease is expired.
     held_since: Option<Instant>,
     /// Whether the lease has ever expired.
@@ -47,11 +47,11 @@ struct Known {
 impl Cluster {
     /// Creates the state of a process that has just acquired its lease.
     pub(crate) fn new(name: String, others: Vec<String>) -> Arc<Self> {
-        let known = Known { held_since: Some(Instant::now()), has_lapsed: false, others };
+        let state = LeaseState { held_since: Some(Instant::now()), has_lapsed: false, others };
         Arc::new(Self {
             name,
-            elsewhere: watch::Sender::default(),
-            known: watch::Sender::new(known),
+            remote_agencies: watch::Sender::default(),
+            lease_state: watch::Sender::new(state),
         })
     }
 
@@ -68,23 +68,23 @@ impl Cluster {
         let mut until = Instant::now() + LEASE;
         loop {
             sleep(RENEWAL).await;
-            let (asked, own) = (Instant::now(), describe());
+            let (requested_at, own) = (Instant::now(), describe());
             let renewal = renew(store, &own);
             tokio::pin!(renewal);
             let renewed = tokio::select! {
                 biased;
                 () = sleep_until(until) => {
-                    self.lapse();
+                    self.mark_lease_expired();
                     renewal.await
                 }
                 renewed = &mut renewal => renewed,
             };
             match renewed {
                 Ok(Some(others)) => {
-                    until = asked + LEASE;
-                    self.known.send_modify(|known| {
-                        known.held_since.get_or_insert(asked);
-                        known.others = others;
+                    until = requested_at + LEASE;
+                    self.lease_state.send_modify(|state| {
+                        state.held_since.get_or_insert(requested_at);
+                        state.others = others;
                     });
                 }
                 Ok(None) => bail!(
@@ -97,70 +97,71 @@ impl Cluster {
     }
 
     /// Returns the other process to which an agency's session is assigned, if any.
-    pub(crate) fn home_of(&self, agency: &str) -> Option<String> {
-        self.elsewhere.borrow().get(agency).cloned()
+    pub(crate) fn assigned_process(&self, agency: &str) -> Option<String> {
+        self.remote_agencies.borrow().get(agency).cloned()
     }
 
     /// Returns whether this process may take over jobs whose owner's lease has expired. It may not just after its own
     /// lease expired: after a database outage, the others are about to renew theirs.
     pub(crate) fn may_take_over(&self) -> bool {
-        let known = self.known.borrow();
-        known.held_since.is_some_and(|since| !known.has_lapsed || since.elapsed() >= LEASE / 2)
+        let state = self.lease_state.borrow();
+        state.held_since.is_some_and(|since| !state.has_lapsed || since.elapsed() >= LEASE / 2)
     }
 
     /// Waits until the lease expires while other processes exist. They may take over the jobs, so agencies must
     /// reconnect to them.
-    pub(crate) async fn cut_off(&self) {
-        self.until(|known| known.held_since.is_none() && !known.others.is_empty()).await;
+    pub(crate) async fn wait_for_lease_loss(&self) {
+        self.wait_until(|state| state.held_since.is_none() && !state.others.is_empty()).await;
     }
 
     /// Waits until this process holds its lease.
-    pub(crate) async fn back(&self) {
-        self.until(|known| known.held_since.is_some()).await;
+    pub(crate) async fn wait_for_lease(&self) {
+        self.wait_until(|state| state.held_since.is_some()).await;
     }
 
     /// Waits until `process` has left the cluster.
-    pub(crate) async fn gone(&self, process: &str) {
+    pub(crate) async fn wait_for_departure(&self, process: &str) {
         // The hub may see a new process before the next renewal does.
         sleep(2 * RENEWAL).await;
-        self.until(|known| !known.others.iter().any(|other| other == process)).await;
+        self.wait_until(|state| !state.others.iter().any(|other| other == process)).await;
     }
 
     /// Runs cluster-wide work while this process is the leader, which is the first process by name. Two may briefly
     /// overlap.
-    pub(crate) async fn while_first<F: Future>(&self, work: impl Fn() -> F) -> F::Output {
-        let is_first = |known: &Known| {
-            let before = known.others.iter().any(|other| *other < self.name);
-            !before && (known.held_since.is_some() || known.others.is_empty())
+    pub(crate) async fn run_while_leader<F: Future>(&self, work: impl Fn() -> F) -> F::Output {
+        let is_first = |state: &LeaseState| {
+            let before = state.others.iter().any(|other| *other < self.name);
+            !before && (state.held_since.is_some() || state.others.is_empty())
         };
         loop {
-            self.until(is_first).await;
+            self.wait_until(is_first).await;
             tokio::select! {
                 done = work() => return done,
-                () = self.until(|known| !is_first(known)) => {}
+                () = self.wait_until(|state| !is_first(state)) => {}
             }
         }
     }
 
-    fn lapse(&self) {
-        if self.known.borrow().held_since.is_some() {
+    fn mark_lease_expired(&self) {
+        if self.lease_state.borrow().held_since.is_some() {
             tracing::error!(
                 "this process has not reached the database for {} s, or was suspended: others may take over its jobs",
                 LEASE.as_secs()
             );
-            self.known.send_modify(|known| (known.held_since, known.has_lapsed) = (None, true));
+            self.lease_state
+                .send_modify(|state| (state.held_since, state.has_lapsed) = (None, true));
         }
     }
 
-    async fn until(&self, is_so: impl FnMut(&Known) -> bool) {
+    async fn wait_until(&self, condition: impl FnMut(&LeaseState) -> bool) {
         // The sender lives as long as this does.
-        let _ = self.known.subscribe().wait_for(is_so).await;
+        let _ = self.lease_state.subscribe().wait_for(condition).await;
     }
 }
 
 /// Renews the lease and returns the other processes' names, or `None` if another process has taken this name.
 async fn renew(store: &Store, own: &Process) -> Result<Option<Vec<String>>, StoreError> {
-    if !store.renew(own, LEASE).await? {
+    if !store.renew_lease(own, LEASE).await? {
         return Ok(None);
     }
     let names = store.processes().await?.into_iter().map(|process| process.name);

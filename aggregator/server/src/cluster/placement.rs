@@ -23,12 +23,12 @@ pub(crate) struct Placement<'a> {
     /// Each group's assigned process and job indices.
     pub(crate) groups: Vec<(&'a str, Vec<usize>)>,
     /// The process assigned to each agency's session. Unlisted agencies may use any process.
-    pub(crate) homes: HashMap<&'a str, &'a str>,
+    pub(crate) agency_processes: HashMap<&'a str, &'a str>,
 }
 
 /// Computes the placement. `jobs` is ordered oldest first, and `sessions` maps each connected agency to its current
 /// process.
-pub(crate) fn place<'a>(
+pub(crate) fn place_jobs<'a>(
     processes: &[&'a str],
     jobs: &[OpenJob<'a>],
     sessions: &HashMap<&'a str, &'a str>,
@@ -37,39 +37,47 @@ pub(crate) fn place<'a>(
     for owner in jobs.iter().filter(|job| !job.is_question).filter_map(|job| job.owner) {
         *load.entry(owner).or_default() += 1;
     }
-    let mut placement = Placement { groups: Vec::new(), homes: sessions.clone() };
+    let mut placement = Placement { groups: Vec::new(), agency_processes: sessions.clone() };
     for group in groups(jobs) {
-        let members = || group.iter().map(|place| &jobs[*place]);
+        let members = || group.iter().map(|index| &jobs[*index]);
         let agencies = || members().flat_map(|job| job.agencies);
         let begun = members().filter(|job| job.has_begun);
         // Running jobs stay with their owner.
-        let keeper = begun.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
-            let training = members().filter(|job| !job.is_question).count();
-            // Ignore the load for queries, which finish faster than sessions can move.
-            let cost = |process: &&'a str| {
-                let there = agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
-                let busy = load.get(process).filter(|_| training > 0);
-                (busy.copied().unwrap_or(0), Reverse(there.count()), *process)
-            };
-            let chosen = processes.iter().copied().min_by_key(cost)?;
-            *load.entry(chosen).or_default() += training;
-            Some(chosen)
-        });
-        let Some(keeper) = keeper else { continue };
-        placement.homes.extend(agencies().map(|agency| (agency.as_str(), keeper)));
+        let assigned_process =
+            begun.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
+                let training = members().filter(|job| !job.is_question).count();
+                // Ignore the load for queries, which finish faster than sessions can move.
+                let cost = |process: &&'a str| {
+                    let there =
+                        agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
+                    let busy = load.get(process).filter(|_| training > 0);
+                    (busy.copied().unwrap_or(0), Reverse(there.count()), *process)
+                };
+                let chosen = processes.iter().copied().min_by_key(cost)?;
+                *load.entry(chosen).or_default() += training;
+                Some(chosen)
+            });
+        let Some(assigned_process) = assigned_process else { continue };
+        placement
+            .agency_processes
+            .extend(agencies().map(|agency| (agency.as_str(), assigned_process)));
         // Sessions stay with a running job's owner until the job is handed over.
         for job in begun {
-            let Some(owner) = job.owner.filter(|owner| *owner != keeper) else { continue };
-            placement.homes.extend(job.agencies.iter().map(|agency| (agency.as_str(), owner)));
+            let Some(owner) = job.owner.filter(|owner| *owner != assigned_process) else {
+                continue;
+            };
+            placement
+                .agency_processes
+                .extend(job.agencies.iter().map(|agency| (agency.as_str(), owner)));
         }
-        placement.groups.push((keeper, group));
+        placement.groups.push((assigned_process, group));
     }
     placement
 }
 
 /// Groups the indices of jobs linked by common agencies, using union-find. The oldest job's group comes first.
 fn groups(jobs: &[OpenJob]) -> Vec<Vec<usize>> {
-    fn oldest(parents: &mut [usize], mut job: usize) -> usize {
+    fn find_root(parents: &mut [usize], mut job: usize) -> usize {
         while parents[job] != job {
             parents[job] = parents[parents[job]];
             job = parents[job];
@@ -78,16 +86,16 @@ fn groups(jobs: &[OpenJob]) -> Vec<Vec<usize>> {
     }
     let mut parents: Vec<usize> = (0..jobs.len()).collect();
     let mut first_with: HashMap<&str, usize> = HashMap::new();
-    for (place, job) in jobs.iter().enumerate() {
+    for (index, job) in jobs.iter().enumerate() {
         for agency in job.agencies {
-            let first = *first_with.entry(agency).or_insert(place);
-            let (one, other) = (oldest(&mut parents, first), oldest(&mut parents, place));
+            let first = *first_with.entry(agency).or_insert(index);
+            let (one, other) = (find_root(&mut parents, first), find_root(&mut parents, index));
             parents[one.max(other)] = one.min(other);
         }
     }
     let mut groups: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    for place in 0..jobs.len() {
-        groups.entry(oldest(&mut parents, place)).or_default().push(place);
+    for index in 0..jobs.len() {
+        groups.entry(find_root(&mut parents, index)).or_default().push(index);
     }
     groups.into_values().collect()
 }
@@ -111,10 +119,11 @@ mod tests {
         let jobs: Vec<_> = jobs.collect();
         let all = ["a", "b", "c", "d", "e", "f"];
         let sessions = all[..5].iter().map(|agency| (*agency, "B")).collect();
-        let Placement { groups, homes } = place(&["A", "B"], &jobs, &sessions);
-        let keeper = |job| groups.iter().find(|(_, jobs)| jobs.contains(&job)).unwrap().0;
+        let Placement { groups, agency_processes: homes } =
+            place_jobs(&["A", "B"], &jobs, &sessions);
+        let assigned_process = |job| groups.iter().find(|(_, jobs)| jobs.contains(&job)).unwrap().0;
         let home = |agency| homes.get(agency).copied().unwrap_or("-");
-        ((0..jobs.len()).map(keeper).collect(), all.map(home).concat())
+        ((0..jobs.len()).map(assigned_process).collect(), all.map(home).concat())
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::Hub;
 use crate::runner::messages::Command;
 
 /// Maximum sessions stored per tick. Hundreds may open after a restart, and rounds wait while they are stored.
-const AT_ONCE: usize = 16;
+const MAX_SESSIONS_PER_TICK: usize = 16;
 
 // Every valid dataset card fits in a frame.
 const _: () = assert!(MAX_CARD_BYTES <= tributary_wire::limits::MAX_CARD_BYTES);
@@ -26,10 +26,10 @@ pub(super) struct RecordedSessions(HashMap<String, u64>);
 
 impl Hub {
     /// Stores the datasets that new sessions advertise, and requests missing dataset cards.
-    pub(super) async fn note_offers(&mut self) {
+    pub(super) async fn store_dataset_offers(&mut self) {
         let is_new = |agency: &String, id: u64| self.recorded_sessions.0.get(agency) != Some(&id);
         let new = self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
-        let new = new.take(AT_ONCE).map(|(agency, session)| {
+        let new = new.take(MAX_SESSIONS_PER_TICK).map(|(agency, session)| {
             let offers = offers(&session.hello);
             (agency.clone(), session.id, session.hello.manifest_version, offers)
         });
@@ -42,7 +42,7 @@ impl Hub {
             };
             match recorded {
                 Ok(missing) => {
-                    self.ask_for_cards(&agency, missing);
+                    self.request_cards(&agency, missing);
                     self.recorded_sessions.0.insert(agency, id);
                 }
                 Err(error) => {
@@ -53,7 +53,7 @@ impl Hub {
     }
 
     /// Requests dataset cards. Only nodes that support cards advertise them.
-    fn ask_for_cards(&self, agency: &str, datasets: Vec<String>) {
+    fn request_cards(&self, agency: &str, datasets: Vec<String>) {
         let Some(session) = self.sessions.get(agency) else { return };
         for dataset in datasets.into_iter().filter_map(|name| DatasetName::new(name).ok()) {
             // A queue that is full ends the session with the next frame of a job.
@@ -62,14 +62,14 @@ impl Hub {
     }
 
     /// Stores a dataset card if it is signed and matches the hash that the node advertised.
-    pub(super) async fn take_card(&mut self, agency: &str, card: Card) {
+    pub(super) async fn handle_card(&mut self, agency: &str, card: Card) {
         // A job that is drafted as soon as the card appears has to find the limits.
         self.write_limits(agency).await;
         let dataset = card.dataset.clone();
-        match self.keep_card(agency, card).await {
+        match self.verify_and_store_card(agency, card).await {
             Ok(card) => {
                 tracing::info!(%agency, %dataset, "the dataset has a new card");
-                self.tell_jobs_of(agency, || Command::Card {
+                self.send_to_agency_jobs(agency, || Command::Card {
                     agency: agency.to_owned(),
                     card: card.clone(),
                 });
@@ -85,13 +85,13 @@ impl Hub {
         }
     }
 
-    async fn keep_card(&self, agency: &str, card: Card) -> anyhow::Result<String> {
+    async fn verify_and_store_card(&self, agency: &str, card: Card) -> anyhow::Result<String> {
         let Card { dataset, card, signature } = card;
         let agencies = self.store.agencies().await?;
         let known = agencies.iter().find(|known| known.name == agency);
         let Some(known) = known else { anyhow::bail!("the agency is not enrolled") };
         let (about, key) = ((agency, dataset.as_str()), VerifyingKey(known.signing_key));
-        catalogue::check(about, &key, &card, &signature).map_err(anyhow::Error::msg)?;
+        catalogue::verify_card(about, &key, &card, &signature).map_err(anyhow::Error::msg)?;
         let hash = card_digest(&card).0;
         let card = SignedCard { text: String::from_utf8(card)?, signature };
         let kept = self.store.put_card(agency, dataset.as_str(), &hash, &card).await?;
@@ -145,18 +145,18 @@ mod tests {
             training_jobs: 1,
             other_jobs: Vec::new(),
             withdrawals: Vec::new(),
-            book: None,
+            ledger: None,
         };
         let (frames, received) = mpsc::channel(8);
         let (agency, address, keep) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
         let opened = FromSession::Opened { id, agency, address, hello, frames, keep };
         hub.on_session(opened).await.unwrap();
-        hub.note_offers().await;
+        hub.store_dataset_offers().await;
         received
     }
 
     async fn kept(hub: &Hub) -> Option<String> {
-        let offered = hub.store.offered().await.unwrap();
+        let offered = hub.store.offered_datasets().await.unwrap();
         assert_eq!(offered[0].records, 300);
         offered[0].card.as_ref().map(|card| card.text.clone())
     }

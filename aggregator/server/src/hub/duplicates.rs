@@ -7,9 +7,9 @@
 
 use std::collections::HashMap;
 
-use tributary_wire::session::{BookMark, Hello, SessionRefusalCode};
+use tributary_wire::session::{Hello, LedgerMark, SessionRefusalCode};
 
-use super::{Hub, books};
+use super::{Hub, ledger_heads};
 
 /// A node's process identifier: the big-endian start time followed by random bytes, so later processes sort higher.
 type Process = [u8; 16];
@@ -25,16 +25,16 @@ pub(super) struct DuplicateNodes {
 impl Hub {
     /// Returns whether a node must first verify that its longer ledger extends the known head. Only the agency can
     /// check this, and the connected node stays meanwhile. A node that reconnects has passed the check.
-    pub(super) fn has_to_compare(
+    pub(super) fn must_compare_ledger(
         &mut self,
         agency: &str,
         hello: &Hello,
-        known: Option<BookMark>,
+        known: Option<LedgerMark>,
     ) -> bool {
         let live = self.sessions.get(agency).and_then(|session| session.hello.process);
         let (Some(live), Some(process)) = (live, hello.process) else { return false };
         let is_longer =
-            hello.book.zip(known).is_some_and(|(own, known)| own.entries > known.entries);
+            hello.ledger.zip(known).is_some_and(|(own, known)| own.entries > known.entries);
         live != process
             && is_longer
             && self.duplicates.compares.insert(agency.to_owned(), process) != Some(process)
@@ -43,24 +43,24 @@ impl Hub {
     /// Decides whether a session may open, and returns the message for the session that it replaces. Refuses it if a
     /// connected copy takes precedence, or its software is too old to detect that it is a copy. `known` is the agency's
     /// last known ledger head.
-    pub(super) fn judge(
+    pub(super) fn admit_session(
         &mut self,
         agency: &str,
         address: &str,
         hello: &Hello,
-        known: Option<BookMark>,
+        known: Option<LedgerMark>,
     ) -> Result<String, (SessionRefusalCode, String)> {
         let live = self.sessions.get(agency).map(|session| session.hello.process);
         let is_another = live.is_some_and(|process| process != hello.process);
-        if let Some(how) = books::shortfall(hello, known).filter(|_| is_another) {
+        if let Some(how) = ledger_heads::shortfall(hello, known).filter(|_| is_another) {
             let why = format!("which continues because this one's {how}");
-            let text = self.duplicates.two(agency, address, &why);
+            let text = self.duplicates.duplicate_message(agency, address, &why);
             return Err((SessionRefusalCode::Replaced, text));
         }
-        if let Some(text) = books::cannot_compare(hello, known) {
+        if let Some(text) = ledger_heads::old_software_refusal(hello, known) {
             return Err((SessionRefusalCode::Version, text));
         }
-        let judged = self.duplicates.judge(agency, hello.process, address, live.is_some());
+        let judged = self.duplicates.admit_process(agency, hello.process, address, live.is_some());
         judged.map_err(|text| (SessionRefusalCode::Replaced, text))
     }
 }
@@ -68,7 +68,7 @@ impl Hub {
 impl DuplicateNodes {
     /// Records a new session and returns the message for the previous one. Refuses the earlier of two running
     /// processes. `live` is whether the agency already has a session.
-    fn judge(
+    fn admit_process(
         &mut self,
         agency: &str,
         process: Option<Process>,
@@ -80,16 +80,16 @@ impl DuplicateNodes {
         let later = "that started later, which continues";
         let before = self.newest.get(agency).filter(|_| live);
         if before.is_some_and(|(newest, _)| process < *newest) {
-            return Err(self.two(agency, address, later));
+            return Err(self.duplicate_message(agency, address, later));
         }
         let before = before.filter(|(newest, _)| process != *newest).map(|(_, at)| at.clone());
         self.newest.insert(agency.to_owned(), (process, address.to_owned()));
-        Ok(before.map_or_else(newer, |before| self.two(agency, &before, later)))
+        Ok(before.map_or_else(newer, |before| self.duplicate_message(agency, &before, later)))
     }
 
     /// Formats the message about two copies: one at `address`, and the newest, which takes precedence for the reason
     /// `why`.
-    fn two(&self, agency: &str, address: &str, why: &str) -> String {
+    fn duplicate_message(&self, agency: &str, address: &str, why: &str) -> String {
         let other = self.newest.get(agency).map_or("?", |(_, other)| other);
         format!(
             "two copies of the data directory of {agency} run: this one at {address}, and one at {other} {why}. Stop \
@@ -106,7 +106,7 @@ mod tests {
     fn the_earlier_of_two_that_run_is_refused_and_a_restart_is_none() {
         let mut duplicates = DuplicateNodes::default();
         let mut judge = |process: u8, live| {
-            duplicates.judge("nih", Some([process; 16]), &format!("10.0.0.{process}"), live)
+            duplicates.admit_process("nih", Some([process; 16]), &format!("10.0.0.{process}"), live)
         };
         // The node connects, reconnects, and restarts.
         for (process, live) in [(1, false), (1, true), (2, false)] {
@@ -126,6 +126,6 @@ mod tests {
         assert!(judge(2, false).is_ok() && judge(3, true).is_ok());
         assert!(judge(2, true).is_err());
         // Older nodes send no process identifier.
-        assert!(duplicates.judge("nih", None, "?", true).is_ok());
+        assert!(duplicates.admit_process("nih", None, "?", true).is_ok());
     }
 }

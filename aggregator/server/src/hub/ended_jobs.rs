@@ -11,7 +11,7 @@ use tributary_wire::session::{Hello, JobEnd, JobOutcome, ToNode};
 use super::Hub;
 
 /// Builds the end-of-job frame for a node that missed the original.
-pub(super) fn end_of(job: [u8; 32]) -> ToNode {
+pub(super) fn job_end_frame(job: [u8; 32]) -> ToNode {
     let text = Text::clipped("this job is over at the aggregator");
     ToNode::JobEnd(JobEnd { job, outcome: JobOutcome::Stopped, text, certificate: None })
 }
@@ -19,15 +19,15 @@ pub(super) fn end_of(job: [u8; 32]) -> ToNode {
 /// Cache of started jobs by hash, loaded when a node first names a job that is not running. Hundreds of nodes may do so
 /// after a restart, and reading all jobs for each would delay rounds.
 #[derive(Debug, Default)]
-pub(super) struct BegunJobs {
+pub(super) struct StartedJobs {
     known: Option<HashMap<[u8; 32], String>>,
     /// Jobs that may have begun in another process since.
     unread: BTreeSet<String>,
 }
 
-impl BegunJobs {
+impl StartedJobs {
     /// Adds a started job.
-    pub(super) fn add(&mut self, hash: [u8; 32], id: &str) {
+    pub(super) fn insert(&mut self, hash: [u8; 32], id: &str) {
         if let Some(known) = &mut self.known {
             known.insert(hash, id.to_owned());
         }
@@ -41,12 +41,12 @@ impl BegunJobs {
     }
 
     /// Clears the cache, because another process may have started and ended any job.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
 
     async fn find(&mut self, store: &Store, hash: &[u8; 32]) -> Result<Option<&str>, StoreError> {
-        let hashed = |job: Job| Some((JobHash::of(job.manifest?.as_bytes()).0, job.id));
+        let hashed = |job: Job| Some((JobHash::from_canonical(job.manifest?.as_bytes()).0, job.id));
         let known = match self.known.take() {
             Some(known) => known,
             None => store.jobs().await?.into_iter().filter_map(hashed).collect(),
@@ -62,17 +62,17 @@ impl BegunJobs {
 
 impl Hub {
     /// Returns the state of the job with this hash, or `None` if the store does not have it.
-    pub(super) async fn state_of(
+    pub(super) async fn job_state_by_hash(
         &mut self,
         hash: &[u8; 32],
     ) -> Result<Option<JobState>, StoreError> {
-        let Some(id) = self.begun.find(&self.store, hash).await? else { return Ok(None) };
+        let Some(id) = self.started_jobs.find(&self.store, hash).await? else { return Ok(None) };
         Ok(self.store.job_state(id).await?.map(|(state, _)| state))
     }
 
     /// Releases a node from jobs that have ended, so that it can join others. An unknown job does not count as ended,
     /// because an older backup may have been restored.
-    pub(super) async fn let_go(
+    pub(super) async fn release_from_ended_jobs(
         &mut self,
         agency: &str,
         hello: &Hello,
@@ -82,8 +82,10 @@ impl Hub {
             if self.jobs.iter().any(|job| job.view().hash == Some(resume.job)) {
                 continue;
             }
-            match self.state_of(&resume.job).await? {
-                Some(JobState::Done | JobState::Failed) => _ = frames.try_send(end_of(resume.job)),
+            match self.job_state_by_hash(&resume.job).await? {
+                Some(JobState::Done | JobState::Failed) => {
+                    _ = frames.try_send(job_end_frame(resume.job))
+                }
                 Some(_) => {}
                 None => tracing::error!(
                     %agency, job = %hex::encode(resume.job),
@@ -98,7 +100,7 @@ impl Hub {
 
     /// Notifies a node of the end of jobs that still wait there. An unknown job does not count as ended, because an
     /// older backup may have been restored.
-    pub(super) async fn answer_for_waiting(
+    pub(super) async fn notify_ended_waiting_jobs(
         &mut self,
         hello: &Hello,
         frames: &mpsc::Sender<ToNode>,
@@ -107,8 +109,8 @@ impl Hub {
         let asked: BTreeSet<_> =
             hello.waiting_jobs.iter().filter(|job| !runs(job)).copied().collect();
         for job in asked {
-            if let Some(JobState::Done | JobState::Failed) = self.state_of(&job).await? {
-                let _ = frames.try_send(end_of(job));
+            if let Some(JobState::Done | JobState::Failed) = self.job_state_by_hash(&job).await? {
+                let _ = frames.try_send(job_end_frame(job));
             }
         }
         Ok(())
@@ -140,7 +142,7 @@ mod tests {
         let identity = Arc::new(Identity::generate().unwrap());
         let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
         let mut hub = Hub::new(store, identity, timeouts, Capacity::default());
-        let hash = |id: &str| JobHash::of(format!("{{{id}}}").as_bytes()).0;
+        let hash = |id: &str| JobHash::from_canonical(format!("{{{id}}}").as_bytes()).0;
         for (asked, over) in [
             (&["failed", "runs", "unknown"][..], &["failed"][..]),
             (&["done"], &["done"]),
@@ -158,19 +160,19 @@ mod tests {
                 training_jobs: 1,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
-                book: None,
+                ledger: None,
             };
             let (frames, mut sent) = mpsc::channel(9);
-            hub.answer_for_waiting(&hello, &frames).await.unwrap();
+            hub.notify_ended_waiting_jobs(&hello, &frames).await.unwrap();
             for id in over {
-                assert_eq!(sent.try_recv().unwrap(), end_of(hash(id)), "{asked:?}");
+                assert_eq!(sent.try_recv().unwrap(), job_end_frame(hash(id)), "{asked:?}");
             }
             assert!(sent.try_recv().is_err(), "{asked:?}");
         }
         // An unknown job hash from a node must not cause all jobs to be read again.
         hub.store.close().await;
-        assert_eq!(hub.state_of(&hash("unknown")).await.unwrap(), None);
-        hub.begun.add(hash("next"), "next");
-        assert!(hub.state_of(&hash("next")).await.is_err(), "that one is looked up");
+        assert_eq!(hub.job_state_by_hash(&hash("unknown")).await.unwrap(), None);
+        hub.started_jobs.insert(hash("next"), "next");
+        assert!(hub.job_state_by_hash(&hash("next")).await.is_err(), "that one is looked up");
     }
 }

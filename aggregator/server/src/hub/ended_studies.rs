@@ -7,8 +7,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use tributary_control_plane::unix_now;
 use tributary_job::catalogue::Study;
-use tributary_store::access::former::member_of;
-use tributary_value::calendar::utc_day;
+use tributary_store::access::revoked_members::member_of;
+use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;
 use tributary_wire::session::{StudyOffer, ToNode};
 
@@ -17,19 +17,19 @@ use super::studies::has_room;
 
 /// The agencies that were offered a study, and those notified of its end.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct StudyDelivery {
     /// Agencies that were offered the study since the service started.
-    pub(super) asked: HashSet<String>,
+    pub(super) offered_to: HashSet<String>,
     /// The reason why the study ended, if it has.
     pub(super) ended: Option<Text>,
     /// The session in which each agency was notified of the end.
-    told: HashMap<String, u64>,
+    notified_sessions: HashMap<String, u64>,
 }
 
-impl Heard {
+impl StudyDelivery {
     /// Marks the study as ended and records the reason.
     pub(super) fn end(&mut self, study: &Study, submitter: &str) {
-        if let Some(project) = study.charter_of() {
+        if let Some(project) = study.charter_project() {
             self.ended = Some(Text::clipped(format!("the project {project} is closed")));
             return;
         }
@@ -45,28 +45,28 @@ impl Heard {
 
 impl Hub {
     /// Sends each study's end to the agencies that have not received it in their current session.
-    pub(super) fn send_ends(&mut self) {
-        if !self.studies.all.iter().any(|known| known.heard.ended.is_some()) {
+    pub(super) fn send_study_ends(&mut self) {
+        if !self.studies.all.iter().any(|known| known.delivery.ended.is_some()) {
             return;
         }
         let running = self.jobs.iter().map(|job| &job.spec);
         let waiting = self.waiting.values().map(|waiting| waiting.gathering.spec());
         let in_use = running.chain(waiting).filter_map(|spec| spec.study.clone());
         let in_use: BTreeSet<String> = in_use.collect();
-        let today = utc_day(unix_now());
+        let today = format_utc_date(unix_now());
         for known in &mut self.studies.all {
-            let Some(why) = known.heard.ended.clone() else { continue };
+            let Some(why) = known.delivery.ended.clone() else { continue };
             if known.study.until < today || in_use.contains(&hex::encode(known.hash)) {
                 continue;
             }
             for (agency, session) in &self.sessions {
                 let knows = known.is_known_to(agency);
-                if !knows || known.heard.told.get(agency) == Some(&session.id) {
+                if !knows || known.delivery.notified_sessions.get(agency) == Some(&session.id) {
                     continue;
                 }
                 let end = StudyOffer { ended: Some(why.clone()), ..known.offer.clone() };
                 if has_room(session) && session.frames.try_send(ToNode::StudyOffer(end)).is_ok() {
-                    known.heard.told.insert(agency.clone(), session.id);
+                    known.delivery.notified_sessions.insert(agency.clone(), session.id);
                 }
             }
         }

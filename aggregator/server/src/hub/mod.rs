@@ -10,22 +10,22 @@ use tokio::task::JoinSet;
 use tributary_coordinator::{Capacity, Timeouts};
 use tributary_daemon::data_dir::disk;
 use tributary_secagg::Identity;
-use tributary_store::{Queued, Store, StoreError};
+use tributary_store::{QueuedJob, Store, StoreError};
 use tributary_transport::LogThrottle;
 use tributary_wire::session::{Hello, ToNode};
 
-mod askers;
-mod books;
+mod capacity;
 mod cards;
 mod duplicates;
 mod ended_jobs;
 mod ended_studies;
 mod jobs;
-mod joined;
+mod ledger_heads;
 mod limits;
 mod presence;
+mod project_membership;
+mod query_order;
 mod queue;
-mod room;
 mod schedule;
 mod sessions;
 mod sharing;
@@ -39,14 +39,14 @@ use crate::runner::messages::{Command, Exit, Report};
 use crate::runner::storing::{self, Writer};
 use crate::turns::Turns;
 
-pub use room::Limits;
+pub use capacity::Limits;
 pub use sessions::{FromSession, Message, frame_queue};
 
 /// Interval at which job timers advance and the queue is checked.
 const TICK: Duration = Duration::from_millis(200);
 
 /// Interval between checks of a healthy disk.
-const LOOK: Duration = Duration::from_secs(5);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Owns the sessions, and the tasks of the jobs.
 pub struct Hub {
@@ -60,44 +60,44 @@ pub struct Hub {
     started: Instant,
     sessions: HashMap<String, Session>,
     /// Running jobs, in start order.
-    jobs: Vec<jobs::Begun>,
+    jobs: Vec<jobs::RunningJob>,
     tasks: JoinSet<anyhow::Result<Exit>>,
     reports: (mpsc::UnboundedSender<Report>, mpsc::UnboundedReceiver<Report>),
     /// Jobs that have not started, in queue order as of the last tick.
-    queue: Vec<Queued>,
+    queue: Vec<QueuedJob>,
     /// The state of each waiting job, by identifier.
-    waiting: HashMap<String, waiting::Waiting>,
+    waiting: HashMap<String, waiting::WaitingJob>,
     /// Unfinished jobs whose tasks have exited. Their agencies' hello frames are out of date.
-    left: HashSet<String>,
+    interrupted_jobs: HashSet<String>,
     /// Jobs whose tasks have failed, and that are tried again later.
     set_aside: jobs::SetAside,
     /// Started jobs whose end has not been announced to the nodes.
-    unended: HashSet<String>,
+    jobs_awaiting_end: HashSet<String>,
     /// Agency and job hash of the ends that found a session's queue full. Each tick sends them again.
     unsent_ends: Vec<(String, [u8; 32])>,
     /// A deadlock whose jobs have been offered again, to see whether it is real.
-    suspected: Option<jobs::SuspectedDeadlock>,
+    suspected_deadlock: Option<jobs::SuspectedDeadlock>,
     /// Cluster state; `None` with SQLite, which has a single process.
-    sharing: Option<sharing::Sharing>,
+    sharing: Option<sharing::ClusterJobs>,
     turns: Turns,
-    askers: askers::Askers,
+    query_order: query_order::QueryOrder,
     /// When offers were last repeated to busy agencies.
-    busy_asked: Instant,
+    last_busy_retry: Instant,
     /// When the disk was last checked.
-    disk_looked: Option<Instant>,
+    last_disk_check: Option<Instant>,
     /// Limits logging to one line a minute during a database outage, when every tick fails.
     outage: LogThrottle,
     /// Notified when a job is submitted.
     submitted: Arc<Notify>,
     draining: bool,
     duplicates: duplicates::DuplicateNodes,
-    books: books::KnownBooks,
-    withdrawals: withdrawals::Named,
-    shown: presence::Shown,
+    ledgers: ledger_heads::LedgerHeads,
+    withdrawals: withdrawals::PendingWithdrawals,
+    stored_presence: presence::StoredPresence,
     recorded_sessions: cards::RecordedSessions,
     unwritten_limits: limits::UnwrittenLimits,
     studies: studies::KnownStudies,
-    begun: ended_jobs::BegunJobs,
+    started_jobs: ended_jobs::StartedJobs,
 }
 
 struct Session {
@@ -124,7 +124,7 @@ impl Hub {
             metrics,
             timeouts,
             capacity,
-            limits: Limits::of(None, None),
+            limits: Limits::new(None, None),
             started: Instant::now(),
             sessions: HashMap::new(),
             jobs: Vec::new(),
@@ -132,27 +132,27 @@ impl Hub {
             reports: mpsc::unbounded_channel(),
             queue: Vec::new(),
             waiting: HashMap::new(),
-            left: HashSet::new(),
+            interrupted_jobs: HashSet::new(),
             set_aside: jobs::SetAside::new(),
-            unended: HashSet::new(),
+            jobs_awaiting_end: HashSet::new(),
             unsent_ends: Vec::new(),
-            suspected: None,
+            suspected_deadlock: None,
             sharing: None,
             turns: Turns::default(),
-            askers: Default::default(),
-            busy_asked: Instant::now(),
-            disk_looked: None,
+            query_order: Default::default(),
+            last_busy_retry: Instant::now(),
+            last_disk_check: None,
             outage: LogThrottle::new(1, Duration::from_secs(60)),
             submitted: Arc::default(),
             draining: false,
             duplicates: Default::default(),
-            books: Default::default(),
+            ledgers: Default::default(),
             withdrawals: Default::default(),
-            shown: Default::default(),
+            stored_presence: Default::default(),
             recorded_sessions: Default::default(),
             unwritten_limits: Default::default(),
             studies: Default::default(),
-            begun: Default::default(),
+            started_jobs: Default::default(),
         }
     }
 
@@ -184,15 +184,15 @@ impl Hub {
         stop: impl Future<Output = ()> + Send + 'static,
         drain: Duration,
     ) -> anyhow::Result<()> {
-        let (tell, asked) = watch::channel(false);
+        let (stop_sender, stop_requested) = watch::channel(false);
         tokio::spawn(async move {
             stop.await;
-            let _ = tell.send(true);
+            let _ = stop_sender.send(true);
         });
-        let stop = storing::asked(asked.clone());
-        self.writer.stop = asked;
-        let over = tokio::time::sleep(Duration::ZERO);
-        tokio::pin!(stop, over);
+        let stop = storing::wait_for_stop(stop_requested.clone());
+        self.writer.stop = stop_requested;
+        let drain_deadline = tokio::time::sleep(Duration::ZERO);
+        tokio::pin!(stop, drain_deadline);
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let submitted = self.submitted.clone();
@@ -204,16 +204,16 @@ impl Hub {
         let mut done = self.tick().await;
         loop {
             self.tolerate_temporary(done)?;
-            if self.draining && !self.jobs.iter().any(jobs::Begun::may_be_in_attempt) {
+            if self.draining && !self.jobs.iter().any(jobs::RunningJob::may_be_in_attempt) {
                 break;
             }
             done = Ok(());
             tokio::select! {
                 () = &mut stop, if !self.draining => {
-                    over.as_mut().reset(tokio::time::Instant::now() + drain);
+                    drain_deadline.as_mut().reset(tokio::time::Instant::now() + drain);
                     self.drain();
                 }
-                () = &mut over, if self.draining => break,
+                () = &mut drain_deadline, if self.draining => break,
                 () = submitted.notified() => tick.reset_immediately(),
                 _ = tick.tick() => done = self.tick().await,
                 Some(report) = self.reports.1.recv() => self.on_report(report),
@@ -225,7 +225,7 @@ impl Hub {
             }
         }
         // Store the ledger heads received since the last tick; they reveal outdated copies of a node.
-        self.note_books().await;
+        self.store_ledger_heads().await;
         // Each task ends between two steps.
         self.jobs.clear();
         while let Some(ended) = self.tasks.join_next().await {
@@ -239,22 +239,22 @@ impl Hub {
     }
 
     async fn tick(&mut self) -> anyhow::Result<()> {
-        self.metrics.alive();
-        self.look_at_disk().await;
+        self.metrics.record_heartbeat();
+        self.check_disk().await;
         // Studies are offered before the jobs that name them.
         self.offer_studies().await;
         // Store ledger heads before sessions move, so that the next process has them.
-        self.note_books().await;
-        self.show_sessions().await;
+        self.store_ledger_heads().await;
+        self.store_presence().await;
         self.check_queue().await?;
         self.break_deadlock().await?;
-        self.note_withdrawals().await;
+        self.store_withdrawals().await;
         self.note_limits().await;
-        self.note_offers().await;
+        self.store_dataset_offers().await;
         // Agencies do not say when they are free.
-        if self.busy_asked.elapsed() >= Duration::from_millis(self.timeouts.step) {
-            self.busy_asked = Instant::now();
-            self.ask_busy(|_| true);
+        if self.last_busy_retry.elapsed() >= Duration::from_millis(self.timeouts.step) {
+            self.last_busy_retry = Instant::now();
+            self.retry_busy_agencies(|_| true);
         }
         Ok(())
     }
@@ -265,25 +265,25 @@ impl Hub {
         if self.jobs.iter().any(|job| job.view().in_attempt) {
             tracing::info!("stopping; the running attempt is allowed to finish");
         }
-        self.jobs.iter_mut().for_each(|job| job.tell(Command::Drain));
+        self.jobs.iter_mut().for_each(|job| job.send(Command::Drain));
     }
 
     /// Checks that the disk is writable, even when idle, so that the aggregator reports readiness only if it can serve
     /// a job.
-    async fn look_at_disk(&mut self) {
+    async fn check_disk(&mut self) {
         // A stalled writer reports the problem itself. Check again on the first tick after it recovers.
         if self.writer.is_stalled() {
-            self.disk_looked = None;
+            self.last_disk_check = None;
             return;
         }
-        if self.disk_looked.is_some_and(|at| at.elapsed() < LOOK) {
+        if self.last_disk_check.is_some_and(|at| at.elapsed() < DISK_CHECK_INTERVAL) {
             return;
         }
-        self.disk_looked = Some(Instant::now());
-        let problem = blocking(|| disk::problem(self.store.folder()));
+        self.last_disk_check = Some(Instant::now());
+        let problem = blocking(|| disk::find_write_problem(self.store.folder()));
         let of_server = self.store.server_problem().await.map(|problem| problem.to_string());
         let problem = problem.map(|problem| problem.to_string()).or(of_server);
-        if problem.is_some() || self.jobs.iter().all(|job| job.spec.is_question()) {
+        if problem.is_some() || self.jobs.iter().all(|job| job.spec.is_query()) {
             blocking(|| self.writer.scratch_folder.close_idle());
         }
         if self.metrics.disk(problem.as_deref()) {
@@ -307,7 +307,7 @@ impl Hub {
         if !is_temporary(&error) || *self.writer.stop.borrow() {
             return Err(error);
         }
-        if self.outage.next(Instant::now()).is_some() {
+        if self.outage.admit_line(Instant::now()).is_some() {
             tracing::error!("{error:#}. Retrying");
         }
         Ok(())

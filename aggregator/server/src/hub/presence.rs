@@ -2,39 +2,40 @@
 
 use std::collections::HashMap;
 
-use tributary_store::Connected;
+use tributary_store::ConnectedAgency;
 
 use super::Hub;
 
 /// The stored session identifier of each agency; `None` while the store still has an earlier process's sessions.
 #[derive(Debug, Default)]
-pub(super) struct Shown(Option<HashMap<String, u64>>);
+pub(super) struct StoredPresence(Option<HashMap<String, u64>>);
 
 impl Hub {
     /// Stores connection changes. A failed write is retried on the next tick.
-    pub(super) async fn show_sessions(&mut self) {
-        let shown = self.shown.0.as_ref();
+    pub(super) async fn store_presence(&mut self) {
+        let stored = self.stored_presence.0.as_ref();
         let process = self.sharing.as_ref().map_or("", |sharing| &sharing.cluster.name);
-        let is_new = |agency: &String, id| shown.and_then(|shown| shown.get(agency)) != Some(&id);
-        let came = self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
-        let came = came.map(|(agency, session)| Connected {
+        let is_new =
+            |agency: &String, id| stored.and_then(|stored| stored.get(agency)) != Some(&id);
+        let connected = self.sessions.iter().filter(|(agency, session)| is_new(agency, session.id));
+        let connected = connected.map(|(agency, session)| ConnectedAgency {
             agency: agency.clone(),
             since: tributary_control_plane::unix_now(),
             software: session.hello.software_version.to_string(),
         });
-        let came: Vec<Connected> = came.collect();
-        let left = shown.map(|shown| {
-            let left = shown.keys().filter(|agency| !self.sessions.contains_key(*agency));
-            left.cloned().collect::<Vec<_>>()
+        let connected: Vec<ConnectedAgency> = connected.collect();
+        let disconnected = stored.map(|stored| {
+            let disconnected = stored.keys().filter(|agency| !self.sessions.contains_key(*agency));
+            disconnected.cloned().collect::<Vec<_>>()
         });
-        if came.is_empty() && left.as_ref().is_some_and(Vec::is_empty) {
+        if connected.is_empty() && disconnected.as_ref().is_some_and(Vec::is_empty) {
             return;
         }
-        match self.store.change_connected(process, &came, left.as_deref()).await {
+        match self.store.change_connected(process, &connected, disconnected.as_deref()).await {
             Ok(()) => {
                 let all =
                     self.sessions.iter().map(|(agency, session)| (agency.clone(), session.id));
-                self.shown.0 = Some(all.collect());
+                self.stored_presence.0 = Some(all.collect());
             }
             Err(error) => tracing::debug!(%error, "cannot store the connected agencies yet"),
         }

@@ -5,17 +5,17 @@
 use std::collections::{HashMap, HashSet};
 
 use tributary_control_plane::jobs::{StoredJob, reasons};
-use tributary_store::{Commit, FailureCause, JobState, Queued, StoreError, StoredProject};
+use tributary_store::{Commit, FailureCause, JobState, QueuedJob, StoreError, StoredProject};
 use tributary_wire::reasons::WaitReason;
 
 use super::Hub;
-use super::joined::Unjoined;
-use super::waiting::{Wait, Waiting};
+use super::project_membership::ProjectBlocker;
+use super::waiting::{Wait, WaitingJob};
 use crate::runner::messages::Opening;
 
 impl Hub {
     pub(super) async fn check_queue(&mut self) -> anyhow::Result<()> {
-        let here = self.share().await?;
+        let here = self.update_ownership().await?;
         let is_here = |id: &str| here.as_ref().is_none_or(|here| here.contains(id));
         let mut queue = self.store.queue().await?;
         self.announce_ends(&queue).await?;
@@ -26,18 +26,18 @@ impl Hub {
         {
             self.metrics.job_paused(&id, None);
         }
-        self.left.retain(|id| open.contains(id.as_str()));
+        self.interrupted_jobs.retain(|id| open.contains(id.as_str()));
         self.jobs.iter_mut().for_each(|job| job.tick(open.contains(job.id.as_str())));
         if self.draining {
             return Ok(());
         }
         let runs: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
         queue.retain(|job| !runs.contains(job.id.as_str()) && is_here(&job.id));
-        self.show_causes(&queue).await?;
+        self.store_failure_causes(&queue).await?;
         queue.retain(|job| !self.is_set_aside(&job.id));
         // Started jobs resume first, regardless of queue order.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
-            let taken_up = self.take_up(job).await;
+            let taken_up = self.resume_job(job).await;
             self.isolate(&job.id, taken_up)?;
         }
         queue.retain(|job| job.state == JobState::Waiting);
@@ -49,7 +49,7 @@ impl Hub {
         let enrolled = agencies.iter().filter(|agency| agency.revoked_at.is_none());
         let keys = enrolled.map(|agency| (agency.name.as_str(), agency.signing_key)).collect();
         for job in &queue {
-            let gathered = self.gather(job, &keys, &projects).await;
+            let gathered = self.gather_agencies(job, &keys, &projects).await;
             if gathered.is_err() {
                 self.waiting.remove(&job.id);
             }
@@ -57,30 +57,32 @@ impl Hub {
         }
         self.queue = queue;
         self.schedule();
-        self.say_reasons().await
+        self.store_wait_reasons().await
     }
 
-    async fn take_up(&mut self, queued: &Queued) -> anyhow::Result<()> {
+    async fn resume_job(&mut self, queued: &QueuedJob) -> anyhow::Result<()> {
         let id = queued.id.as_str();
         let job = self.store.job(id).await?.filter(|job| job.state == JobState::Training);
         let Some(job) = job else { return Ok(()) };
-        match tributary_job::json::manifest(job.manifest.as_deref().unwrap_or_default()) {
+        match tributary_job::json::parse_manifest(job.manifest.as_deref().unwrap_or_default()) {
             Ok(manifest) => {
                 // The nodes reconnect and report their progress.
-                if self.left.remove(id) {
+                if self.interrupted_jobs.remove(id) {
                     manifest.spec.agencies.iter().for_each(|agency| drop(self.close(agency)));
                 }
                 self.start(queued, manifest.spec, None, Opening::Restore(Box::new(job)));
             }
-            Err(error) => self.fail(id, format!("its manifest cannot be read: {error}")).await?,
+            Err(error) => {
+                self.fail_job(id, format!("its manifest cannot be read: {error}")).await?
+            }
         }
         Ok(())
     }
 
     /// Checks whether all agencies of a waiting job are ready. `keys` are the signing keys of the enrolled agencies.
-    async fn gather(
+    async fn gather_agencies(
         &mut self,
-        job: &Queued,
+        job: &QueuedJob,
         keys: &HashMap<&str, [u8; 32]>,
         projects: &[StoredProject],
     ) -> anyhow::Result<()> {
@@ -92,29 +94,29 @@ impl Hub {
                 Ok(spec) => {
                     tracing::info!(job = %id, "gathering agencies");
                     self.waiting
-                        .insert(id.clone(), Waiting::new(spec.clone(), job.from_job.clone()));
+                        .insert(id.clone(), WaitingJob::new(spec.clone(), job.from_job.clone()));
                 }
-                Err(error) => return self.fail(id, error.to_string()).await,
+                Err(error) => return self.fail_job(id, error.to_string()).await,
             }
         }
         let Some(waiting) = self.waiting.get(id) else { return Ok(()) };
-        let unjoined = match self.unjoined(waiting.gathering.spec(), projects)? {
-            Some(Unjoined::Over(reason)) => return self.fail(id, reason).await,
-            Some(Unjoined::Waits(reason)) => Some(reason),
+        let unjoined = match self.project_blocker(waiting.gathering.spec(), projects)? {
+            Some(ProjectBlocker::Over(reason)) => return self.fail_job(id, reason).await,
+            Some(ProjectBlocker::Waits(reason)) => Some(reason),
             None => None,
         };
         let Some(waiting) = self.waiting.get_mut(id) else { return Ok(()) };
-        waiting.look(&self.sessions);
+        waiting.update_presence(&self.sessions);
         let connected = |name: &str| self.sessions.contains_key(name);
-        let stays_away = |name: &str| self.books.is_away(name);
-        let lacks = match job.held {
+        let stays_away = |name: &str| self.ledgers.is_outdated(name);
+        let blocker = match job.held {
             true => Some(Wait {
                 reason: WaitReason::Held,
                 text: "held back: `aggregator job resume` returns it to the queue".to_owned(),
             }),
-            false => waiting.lacks(connected, stays_away, |name| keys.contains_key(name)),
+            false => waiting.blocker(connected, stays_away, |name| keys.contains_key(name)),
         };
-        match lacks.or(unjoined) {
+        match blocker.or(unjoined) {
             Some(reason) => (waiting.reason, waiting.ready) = (Some(reason), None),
             // The manifest stays valid until one of the job's sessions ends.
             None if waiting.ready.is_some() => {}
@@ -128,20 +130,20 @@ impl Hub {
     }
 
     /// Stores the wait reasons that have changed.
-    async fn say_reasons(&mut self) -> anyhow::Result<()> {
-        let news = self.waiting.iter().filter(|(_, job)| job.said != job.reason);
-        let news: Vec<_> =
-            news.filter_map(|(id, job)| Some((id.clone(), job.reason.clone()?))).collect();
-        for (id, wait) in news {
+    async fn store_wait_reasons(&mut self) -> anyhow::Result<()> {
+        let changed = self.waiting.iter().filter(|(_, job)| job.stored_reason != job.reason);
+        let changed: Vec<_> =
+            changed.filter_map(|(id, job)| Some((id.clone(), job.reason.clone()?))).collect();
+        for (id, wait) in changed {
             let state = Some((JobState::Waiting, wait.text.clone()));
             let commit =
                 Commit { state, reason_code: reasons::encode(&wait.reason), ..Commit::default() };
-            match self.writer_of(&id).commit(&id, commit).await {
-                Ok(()) => self.waiting.entry(id).and_modify(|job| job.said = Some(wait)),
+            match self.job_writer(&id).commit(&id, commit).await {
+                Ok(()) => self.waiting.entry(id).and_modify(|job| job.stored_reason = Some(wait)),
                 Err(error @ StoreError::NotOwner(_)) => return Err(error.into()),
                 // This error affects only this job.
                 Err(error) if error.failure_cause() == FailureCause::Operation => {
-                    self.fail(&id, error.to_string()).await?;
+                    self.fail_job(&id, error.to_string()).await?;
                     continue;
                 }
                 Err(error) => return Err(error.into()),
@@ -150,11 +152,11 @@ impl Hub {
         Ok(())
     }
 
-    async fn fail(&mut self, id: &str, reason: String) -> anyhow::Result<()> {
+    async fn fail_job(&mut self, id: &str, reason: String) -> anyhow::Result<()> {
         let waiting = self.waiting.remove(id);
-        self.writer_of(id).fail(id, reason).await?;
-        if waiting.is_none_or(|job| !job.gathering.spec().is_question()) {
-            self.metrics.job_over(false);
+        self.job_writer(id).fail(id, reason).await?;
+        if waiting.is_none_or(|job| !job.gathering.spec().is_query()) {
+            self.metrics.job_ended(false);
         }
         Ok(())
     }

@@ -1,16 +1,16 @@
-//! Starts and interleaves jobs: consults [`Room`] and [`Turns`], and sends their decisions to the job tasks.
+//! Starts and interleaves jobs: consults [`CapacityTracker`] and [`Turns`], and sends their decisions to the job tasks.
 
 use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
-use tributary_coordinator::Standing;
+use tributary_coordinator::TurnReadiness;
 use tributary_job::{Job, JobSpec};
 use tributary_wire::reasons::WaitReason;
 
 use super::Hub;
-use super::room::{Demand, Room};
+use super::capacity::{CapacityTracker, Demand};
 use super::waiting::Wait;
 use crate::blocking;
 use crate::runner::messages::{Command, Opening};
-use crate::turns::{Party, Step};
+use crate::turns::{ScheduledJob, Step};
 
 impl Hub {
     /// Recomputes the schedule. Called after each tick, and when a job changes state or ends.
@@ -21,23 +21,23 @@ impl Hub {
         let admitted = self.admit();
         let begun = self.jobs.iter().map(|job| {
             let view = job.view();
-            Party {
+            ScheduledJob {
                 standing: job.is_fresh(&view).then_some(view.standing),
                 is_offered: view.is_offered,
                 last_attempt: view.last_attempt,
-                ..party(&job.id, &job.spec)
+                ..ready_entry(&job.id, &job.spec)
             }
         });
         let next = admitted.iter().filter_map(|id| Some((id, self.waiting.get(id)?)));
-        let next = next.map(|(id, job)| party(id, job.gathering.spec()));
-        let parties: Vec<Party> = begun.chain(next).collect();
+        let next = next.map(|(id, job)| ready_entry(id, job.gathering.spec()));
+        let parties: Vec<ScheduledJob> = begun.chain(next).collect();
         let now = self.started.elapsed().as_millis() as u64;
         for (id, step) in self.turns.decide(now, self.timeouts, &parties) {
             match (self.jobs.iter_mut().find(|job| job.id == id), step) {
-                (Some(job), Step::GoOn) => job.tell(Command::GoOn),
-                (Some(job), Step::Hold) => job.tell(Command::Hold),
-                (None, Step::GoOn) => self.begin(id),
-                (None, Step::Waits(reason)) => self.waits(&id, &reason),
+                (Some(job), Step::Proceed) => job.send(Command::Proceed),
+                (Some(job), Step::Hold) => job.send(Command::Hold),
+                (None, Step::Proceed) => self.start_waiting_job(id),
+                (None, Step::Waits(reason)) => self.set_capacity_wait(&id, &reason),
                 (Some(_), Step::Waits(_)) | (None, Step::Hold) => {}
             }
         }
@@ -51,68 +51,69 @@ impl Hub {
         if self.queue.is_empty() {
             return Vec::new();
         }
-        self.estimate();
+        self.estimate_memory();
         let waiting = &self.waiting;
         let mut queue = self.queue.clone();
-        let asks = |id: &str| waiting.get(id).is_some_and(|job| job.gathering.spec().is_question());
-        self.askers.sort(&mut queue, |job| asks(&job.id));
-        let mut room = Room::new(self.limits);
+        let is_query =
+            |id: &str| waiting.get(id).is_some_and(|job| job.gathering.spec().is_query());
+        self.query_order.sort(&mut queue, |job| is_query(&job.id));
+        let mut room = CapacityTracker::new(self.limits);
         for job in &self.jobs {
-            room.take(demand(&job.id, &job.spec, job.view().memory.or(job.estimate)));
+            room.reserve(demand(&job.id, &job.spec, job.view().memory.or(job.estimate)));
         }
-        let takes = |agency: &str| {
+        let training_slots = |agency: &str| {
             self.sessions
                 .get(agency)
                 .map_or(1, |session| session.hello.training_jobs.max(1) as usize)
         };
         let (mut admitted, mut reasons) = (Vec::new(), Vec::new());
         for (id, job) in queue.iter().filter_map(|job| waiting.get_key_value(&job.id)) {
-            match room.admit(demand(id, job.gathering.spec(), job.memory), takes) {
+            match room.admit(demand(id, job.gathering.spec(), job.memory), training_slots) {
                 Ok(()) => admitted.push(id.clone()),
                 Err(reason) => reasons.push((id.clone(), reason)),
             }
         }
-        reasons.iter().for_each(|(id, reason)| self.waits(id, reason));
+        reasons.iter().for_each(|(id, reason)| self.set_capacity_wait(id, reason));
         admitted
     }
 
     /// Estimates the memory of a job that would train concurrently with another. Handles one job per call, because
     /// deriving a plan can delay frames by a second.
-    fn estimate(&mut self) {
-        let mut is_alone = self.jobs.iter().all(|job| job.spec.is_question());
+    fn estimate_memory(&mut self) {
+        let mut is_alone = self.jobs.iter().all(|job| job.spec.is_query());
         for queued in &self.queue {
             let Some(job) = self.waiting.get_mut(&queued.id) else { continue };
-            let Some(manifest) = job.ready.as_ref().filter(|ready| !ready.spec.is_question())
-            else {
+            let Some(manifest) = job.ready.as_ref().filter(|ready| !ready.spec.is_query()) else {
                 continue;
             };
             if std::mem::take(&mut is_alone) || job.memory.is_some() {
                 continue;
             }
             let uploads = self.capacity.uploads;
-            let of = |job: Job| ResourceEstimate::of(job.plan(), &job.spec().training, uploads);
+            let estimate =
+                |job: Job| ResourceEstimate::from_plan(job.plan(), &job.spec().training, uploads);
             // A job without a valid plan fails as soon as it starts.
             job.memory =
-                Some(blocking(|| Job::new(manifest.clone())).map_or(0, |job| of(job).memory));
+                Some(blocking(|| Job::new(manifest.clone())).map_or(0, |job| estimate(job).memory));
             return;
         }
     }
 
-    fn waits(&mut self, id: &str, reason: &str) {
+    fn set_capacity_wait(&mut self, id: &str, reason: &str) {
         if let Some(job) = self.waiting.get_mut(id) {
             let text = format!("all agencies are ready; {reason}");
             job.reason = Some(Wait { reason: WaitReason::NoCapacity, text });
         }
     }
 
-    fn begin(&mut self, id: String) {
+    fn start_waiting_job(&mut self, id: String) {
         let Some(queued) = self.queue.iter().find(|queued| queued.id == id).cloned() else {
             return;
         };
         let Some(job) = self.waiting.remove(&id) else { return };
         let Some(manifest) = job.ready else { return };
-        if manifest.spec.is_question() {
-            self.askers.begins(&queued.submitter);
+        if manifest.spec.is_query() {
+            self.query_order.record_start(&queued.submitter);
         }
         let spec = manifest.spec.clone();
         let opening = Opening::Begin { manifest: Box::new(manifest), from_job: job.from_job };
@@ -121,17 +122,17 @@ impl Hub {
 }
 
 /// Returns the scheduler entry of a job that is ready to start.
-fn party<'a>(id: &'a str, spec: &'a JobSpec) -> Party<'a> {
-    Party {
+fn ready_entry<'a>(id: &'a str, spec: &'a JobSpec) -> ScheduledJob<'a> {
+    ScheduledJob {
         id,
         agencies: &spec.agencies,
-        is_question: spec.is_question(),
-        standing: Some(Standing::Ready),
+        is_question: spec.is_query(),
+        standing: Some(TurnReadiness::Ready),
         is_offered: true,
         last_attempt: 0,
     }
 }
 
 fn demand<'a>(id: &'a str, spec: &'a JobSpec, memory: Option<u64>) -> Demand<'a> {
-    Demand { id, agencies: &spec.agencies, is_question: spec.is_question(), memory }
+    Demand { id, agencies: &spec.agencies, is_question: spec.is_query(), memory }
 }

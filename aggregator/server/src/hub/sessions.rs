@@ -8,16 +8,16 @@ use tributary_wire::Text;
 use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
 use tributary_wire::session::{FromNode, Hello, Refused, SessionRefusalCode, ToNode};
 
-use super::{Hub, Session, books};
+use super::{Hub, Session, ledger_heads};
 use crate::runner::messages::Command;
 
 /// Frames that may wait for a slow node before it is cut off: the state and the sum of the largest
 /// model at once. Their bytes are shared by all nodes, so the queue holds no copies.
-const QUEUE: usize = 16384;
+const FRAME_QUEUE_CAPACITY: usize = 16384;
 
 // A state has up to four floats of four bytes per parameter and a little more, a sum a lane.
 const _: () = assert!(
-    QUEUE as u64
+    FRAME_QUEUE_CAPACITY as u64
         > MAX_PARAMETERS * 16 / MAX_STATE_CHUNK_BYTES as u64
             + MAX_PARAMETERS / CHUNK_LANES as u64
             + 64
@@ -61,7 +61,7 @@ pub enum FromSession {
 
 /// A queue for frames to one node.
 pub fn frame_queue() -> (mpsc::Sender<ToNode>, mpsc::Receiver<ToNode>) {
-    mpsc::channel(QUEUE)
+    mpsc::channel(FRAME_QUEUE_CAPACITY)
 }
 
 /// A session event, with the flow-control permit that a frame holds until it is handled.
@@ -73,7 +73,7 @@ impl Hub {
         self.on_message((event, None)).await
     }
 
-    pub(super) async fn on_message(&mut self, (event, room): Message) -> anyhow::Result<()> {
+    pub(super) async fn on_message(&mut self, (event, permit): Message) -> anyhow::Result<()> {
         match event {
             FromSession::Opened { id, agency, address, hello, frames, keep } => {
                 return self
@@ -81,12 +81,12 @@ impl Hub {
                     .await;
             }
             FromSession::Frame { id, agency, frame } if self.is_current(&agency, id) => {
-                self.on_frame(agency, frame, room).await;
+                self.on_frame(agency, frame, permit).await;
             }
             FromSession::Closed { id, agency } if self.is_current(&agency, id) => {
                 tracing::warn!(%agency, "agency disconnected");
                 self.close(&agency);
-                self.note_away(&agency).await;
+                self.record_disconnect_cause(&agency).await;
             }
             FromSession::Frame { .. } | FromSession::Closed { .. } => {}
         }
@@ -95,7 +95,7 @@ impl Hub {
 
     async fn open(&mut self, agency: &str, address: &str, session: Session) -> anyhow::Result<()> {
         let Session { hello, frames, .. } = &session;
-        let known = match self.known_book(agency).await {
+        let known = match self.known_ledger_head(agency).await {
             Ok(known) => known,
             Err(error) => {
                 tracing::warn!(%agency, %error, "the agency's last known ledger head cannot be read");
@@ -104,14 +104,14 @@ impl Hub {
                 return Ok(());
             }
         };
-        if self.has_to_compare(agency, hello, known) {
-            books::remind(agency, hello, known, frames);
+        if self.must_compare_ledger(agency, hello, known) {
+            ledger_heads::send_known_head(agency, hello, known, frames);
             let text = "another node of this agency is connected: this one compares its budget ledger with the other's, and \
              reconnects";
             session.refuse(SessionRefusalCode::Busy, text);
             return Ok(());
         }
-        let for_earlier = match self.judge(agency, address, hello, known) {
+        let for_earlier = match self.admit_session(agency, address, hello, known) {
             Ok(text) => text,
             Err((code, text)) => {
                 tracing::error!(%agency, %address, "{text}");
@@ -123,25 +123,25 @@ impl Hub {
         if let Some(old) = self.close(agency) {
             old.refuse(SessionRefusalCode::Replaced, &for_earlier);
         }
-        self.remind(agency, hello, known, frames);
-        self.withdrawals.hear(agency, hello);
+        self.send_known_head(agency, hello, known, frames);
+        self.withdrawals.record_hello(agency, hello);
         self.forget_limits(agency);
-        let told = match self.let_go(agency, hello, frames).await {
-            Ok(()) => self.answer_for_waiting(hello, frames).await,
+        let notified = match self.release_from_ended_jobs(agency, hello, frames).await {
+            Ok(()) => self.notify_ended_waiting_jobs(hello, frames).await,
             failed => failed,
         };
-        match told {
+        match notified {
             // A job's damaged row must not keep agencies out.
             Err(error) if !super::is_temporary(&error) => {
                 tracing::error!(%agency, "cannot notify the agency of its ended jobs: {error:#}");
             }
-            told => told?,
+            notified => notified?,
         }
         self.metrics.session_opened(agency);
         self.sessions.insert(agency.to_owned(), session);
         self.send_studies();
         for job in 0..self.jobs.len() {
-            self.introduce(job, agency);
+            self.attach_session(job, agency);
         }
         Ok(())
     }
@@ -150,28 +150,28 @@ impl Hub {
         &mut self,
         agency: String,
         frame: FromNode,
-        room: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) {
         if let FromNode::Secagg(frame) = &frame {
             self.metrics.received(frame.frame.len());
         }
         match frame {
-            FromNode::Card(card) => self.take_card(&agency, card).await,
+            FromNode::Card(card) => self.handle_card(&agency, card).await,
             FromNode::Limits(json) => self.hear_limits(&agency, &json),
-            FromNode::Book(book) => self.hear_book(&agency, book),
-            FromNode::StudyReply(reply) => self.take_study_reply(&agency, &reply),
+            FromNode::Ledger(book) => self.record_ledger_head(&agency, book),
+            FromNode::StudyReply(reply) => self.handle_study_reply(&agency, &reply),
             frame => {
                 let Some(hash) = bridge::job_of(&frame) else { return };
                 let job = self.jobs.iter_mut().find(|job| job.view().hash == Some(hash));
-                if let Some(job) = job.filter(|job| job.has(&agency)) {
-                    job.tell(Command::Frame { agency, frame: Box::new(frame), room });
+                if let Some(job) = job.filter(|job| job.has_agency(&agency)) {
+                    job.send(Command::Frame { agency, frame: Box::new(frame), room: permit });
                 }
             }
         }
     }
 
     /// Closes a session at a job's request. Without a reason, the node has stopped reading its frames.
-    pub(super) fn break_off(&mut self, agency: &str, session: u64, why: Option<String>) {
+    pub(super) fn abort_session(&mut self, agency: &str, session: u64, why: Option<String>) {
         if !self.is_current(agency, session) {
             return;
         }
@@ -188,7 +188,7 @@ impl Hub {
     pub(super) fn close(&mut self, agency: &str) -> Option<Session> {
         let session = self.sessions.remove(agency)?;
         self.metrics.session_closed(agency);
-        self.tell_jobs_of(agency, || Command::Disconnected(agency.to_owned()));
+        self.send_to_agency_jobs(agency, || Command::Disconnected(agency.to_owned()));
         let has_it = |spec: &tributary_job::JobSpec| spec.agencies.iter().any(|a| a == agency);
         for waiting in self.waiting.values_mut().filter(|job| has_it(job.gathering.spec())) {
             waiting.ready = None;

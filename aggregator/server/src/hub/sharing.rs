@@ -10,16 +10,16 @@ use tributary_store::{Ownership, StoreError};
 
 use super::Hub;
 use crate::cluster::Cluster;
-use crate::cluster::placement::{OpenJob, Placement, place};
+use crate::cluster::placement::{OpenJob, Placement, place_jobs};
 use crate::runner::messages::Command;
 use crate::runner::storing::Writer;
 
 /// If two checks are further apart than this, a job may have started and ended unobserved.
-const GAP: Duration = Duration::from_secs(2);
+const MAX_CHECK_GAP: Duration = Duration::from_secs(2);
 
 /// The hub's view of the jobs of all processes.
 #[derive(Debug)]
-pub(super) struct Sharing {
+pub(super) struct ClusterJobs {
     pub(super) cluster: Arc<Cluster>,
     /// The ownership term (fencing token) of each job that this process has claimed.
     terms: HashMap<String, i64>,
@@ -28,24 +28,24 @@ pub(super) struct Sharing {
     /// The unfinished jobs that are known to have started.
     begun: HashSet<String>,
     /// When the jobs were last checked.
-    looked: Instant,
+    last_check: Instant,
 }
 
 impl Hub {
     /// Shares the jobs with the other processes of a database.
     pub fn with_cluster(self, cluster: Option<Arc<Cluster>>) -> Self {
-        let new = |cluster| Sharing {
+        let new = |cluster| ClusterJobs {
             cluster,
             terms: HashMap::new(),
             rosters: HashMap::new(),
             begun: HashSet::new(),
-            looked: Instant::now(),
+            last_check: Instant::now(),
         };
         Self { sharing: cluster.map(new), ..self }
     }
 
     /// Returns a writer that works only until another process claims the job.
-    pub(super) fn writer_of(&self, job: &str) -> Writer {
+    pub(super) fn job_writer(&self, job: &str) -> Writer {
         // No job has a term below 0.
         let term = self.sharing.as_ref().map(|own| own.terms.get(job).copied().unwrap_or(-1));
         self.writer.clone().in_term(term)
@@ -53,20 +53,23 @@ impl Hub {
 
     /// Updates ownership and returns the jobs that may start or resume here, because this process owns their whole
     /// group. Returns `None` with SQLite.
-    pub(super) async fn share(&mut self) -> Result<Option<HashSet<String>>, StoreError> {
+    pub(super) async fn update_ownership(&mut self) -> Result<Option<HashSet<String>>, StoreError> {
         let Some(mut sharing) = self.sharing.take() else { return Ok(None) };
-        let here = self.share_by(&mut sharing).await;
+        let here = self.apply_placement(&mut sharing).await;
         self.sharing = Some(sharing);
         here.map(Some)
     }
 
-    async fn share_by(&mut self, sharing: &mut Sharing) -> Result<HashSet<String>, StoreError> {
+    async fn apply_placement(
+        &mut self,
+        sharing: &mut ClusterJobs,
+    ) -> Result<HashSet<String>, StoreError> {
         // Read owners first: a process acquires its lease before it claims a job.
         let owned = self.store.owners().await?;
         let (processes, connected) =
-            (self.store.processes().await?, self.store.connected_to().await?);
-        self.keep_up(sharing, &owned).await?;
-        let Sharing { cluster, terms, rosters, .. } = sharing;
+            (self.store.processes().await?, self.store.connected_with_process().await?);
+        self.refresh_cluster_jobs(sharing, &owned).await?;
+        let ClusterJobs { cluster, terms, rosters, .. } = sharing;
         let names: Vec<&str> = processes.iter().map(|process| process.name.as_str()).collect();
         let open = owned.iter().map(|job| {
             let (agencies, is_question) =
@@ -77,27 +80,27 @@ impl Hub {
         let open: Vec<OpenJob> = open.collect();
         let sessions =
             connected.iter().map(|(at, process)| (at.agency.as_str(), process.as_str())).collect();
-        let Placement { groups, homes } = place(&names, &open, &sessions);
+        let Placement { groups, agency_processes: homes } = place_jobs(&names, &open, &sessions);
 
         let mut here = HashSet::new();
         // This process changes nothing until its own lease is renewed.
         if !names.contains(&cluster.name.as_str()) {
             return Ok(here);
         }
-        for (keeper, group) in groups {
-            let jobs = || group.iter().map(|place| (&owned[*place], open[*place].owner));
+        for (assigned_process, group) in groups {
+            let jobs = || group.iter().map(|index| (&owned[*index], open[*index].owner));
             for (job, owner) in jobs() {
                 let is_own = owner == Some(cluster.name.as_str());
                 let is_free = owner.is_none() && (job.owner.is_none() || cluster.may_take_over());
-                if keeper != cluster.name {
+                if assigned_process != cluster.name {
                     if is_own && self.has_handed_over(&job.job) {
-                        self.store.give_up(&job.job, job.term).await?;
+                        self.store.release_job(&job.job, job.term).await?;
                         terms.remove(&job.job);
                     }
                 } else if !terms.contains_key(&job.job)
                     && (is_own || is_free)
                     && !self.draining
-                    && let Some(term) = self.store.claim(job, &cluster.name).await?
+                    && let Some(term) = self.store.claim_job(job, &cluster.name).await?
                 {
                     if let Some(from) = job.owner.as_ref().filter(|_| !is_own) {
                         tracing::warn!(job = %job.job, %from, "taken over from a process that is gone");
@@ -105,7 +108,9 @@ impl Hub {
                     terms.insert(job.job.clone(), term);
                 }
             }
-            if keeper == cluster.name && jobs().all(|(job, _)| terms.contains_key(&job.job)) {
+            if assigned_process == cluster.name
+                && jobs().all(|(job, _)| terms.contains_key(&job.job))
+            {
                 here.extend(jobs().map(|(job, _)| job.job.clone()));
             }
         }
@@ -118,30 +123,34 @@ impl Hub {
                 tracing::info!(%agency, %process, "its session moves to another process");
             }
         }
-        cluster.elsewhere.send_replace(elsewhere);
+        cluster.remote_agencies.send_replace(elsewhere);
         Ok(here)
     }
 
     /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed.
-    async fn keep_up(&mut self, own: &mut Sharing, owned: &[Ownership]) -> Result<(), StoreError> {
+    async fn refresh_cluster_jobs(
+        &mut self,
+        own: &mut ClusterJobs,
+        owned: &[Ownership],
+    ) -> Result<(), StoreError> {
         let open: HashMap<&str, &Ownership> = owned.iter().map(|job| (&*job.job, job)).collect();
-        if std::mem::replace(&mut own.looked, Instant::now()).elapsed() > GAP {
-            self.begun.forget();
+        if std::mem::replace(&mut own.last_check, Instant::now()).elapsed() > MAX_CHECK_GAP {
+            self.started_jobs.clear();
         }
         for (id, _) in own.rosters.extract_if(|id, _| !open.contains_key(id.as_str())) {
             if !own.begun.remove(&id) {
-                self.begun.add_unread(&id);
+                self.started_jobs.add_unread(&id);
             }
         }
         own.terms.retain(|id, term| open.get(id.as_str()).is_some_and(|job| job.term == *term));
         for job in &mut self.jobs {
             if open.contains_key(job.id.as_str()) && !own.terms.contains_key(&job.id) {
-                job.tell(Command::Leave { at_once: true });
+                job.send(Command::Leave { at_once: true });
             }
         }
         for Ownership { job: id, has_begun, .. } in owned {
             if *has_begun && own.begun.insert(id.clone()) {
-                self.begun.add_unread(id);
+                self.started_jobs.add_unread(id);
             }
             if own.rosters.contains_key(id) {
                 continue;
@@ -152,7 +161,7 @@ impl Hub {
             };
             // The process that takes a job which cannot be read ends it or sets it aside.
             let spec = job.as_ref().and_then(|job| job.spec().ok());
-            let roster = spec.map(|spec| (spec.agencies.clone(), spec.is_question()));
+            let roster = spec.map(|spec| (spec.agencies.clone(), spec.is_query()));
             own.rosters.insert(id.clone(), roster.unwrap_or_default());
         }
         Ok(())
@@ -161,18 +170,18 @@ impl Hub {
     /// Returns whether a job has no task here. Otherwise asks the task to exit between two attempts.
     fn has_handed_over(&mut self, id: &str) -> bool {
         let Some(job) = self.jobs.iter_mut().find(|job| job.id == id) else { return true };
-        job.tell(Command::Leave { at_once: false });
+        job.send(Command::Leave { at_once: false });
         false
     }
 
     /// Reloads the state of a disconnected agency, which may have sent updates to another process.
-    pub(super) async fn read_again(&mut self, agency: &str) -> Result<(), StoreError> {
+    pub(super) async fn reload_agency_state(&mut self, agency: &str) -> Result<(), StoreError> {
         if self.sharing.is_none() || self.sessions.contains_key(agency) {
             return Ok(());
         }
-        self.books.read_again(agency, self.store.book(agency).await?);
-        for (study, answer) in self.store.answers_of(agency).await? {
-            self.studies.read_again(&study, answer);
+        self.ledgers.reload(agency, self.store.ledger_head(agency).await?);
+        for (study, answer) in self.store.agency_answers(agency).await? {
+            self.studies.reload_answer(&study, answer);
         }
         Ok(())
     }

@@ -18,10 +18,10 @@ pub(super) struct Wait {
 }
 
 /// A job that waits for its agencies.
-pub(super) struct Waiting {
+pub(super) struct WaitingJob {
     pub(super) gathering: Gathering,
     /// The wait reason that was last stored.
-    pub(super) said: Option<Wait>,
+    pub(super) stored_reason: Option<Wait>,
     /// The current wait reason.
     pub(super) reason: Option<Wait>,
     /// The manifest, while all agencies are ready and the job is not held.
@@ -32,16 +32,16 @@ pub(super) struct Waiting {
     pub(super) from_job: Option<String>,
 }
 
-impl Waiting {
+impl WaitingJob {
     /// Creates a waiting job with no agency present.
     pub(super) fn new(spec: JobSpec, from_job: Option<String>) -> Self {
         let gathering = Gathering::new(spec);
-        let gathering = if from_job.is_some() { gathering.going_on() } else { gathering };
-        Self { gathering, said: None, reason: None, ready: None, memory: None, from_job }
+        let gathering = if from_job.is_some() { gathering.with_predecessor() } else { gathering };
+        Self { gathering, stored_reason: None, reason: None, ready: None, memory: None, from_job }
     }
 
     /// Updates which agencies are connected and offer the dataset.
-    pub(super) fn look(&mut self, sessions: &HashMap<String, Session>) {
+    pub(super) fn update_presence(&mut self, sessions: &HashMap<String, Session>) {
         let spec = self.gathering.spec();
         let (agencies, dataset) = (spec.agencies.clone(), spec.dataset.clone());
         for agency in agencies {
@@ -51,15 +51,15 @@ impl Waiting {
                 Some((offered.declared_records, hello.manifest_version))
             });
             match offered {
-                Some((records, version)) => self.gathering.present(&agency, records, version),
-                None => self.gathering.absent(&agency),
+                Some((records, version)) => self.gathering.mark_present(&agency, records, version),
+                None => self.gathering.mark_absent(&agency),
             }
         }
     }
 
     /// Returns why the job cannot start, or `None` if all agencies are ready. `stays_away` reports whether a node
     /// refuses to connect because its budget ledger is outdated.
-    pub(super) fn lacks(
+    pub(super) fn blocker(
         &self,
         connected: impl Fn(&str) -> bool,
         stays_away: impl Fn(&str) -> bool,
@@ -69,27 +69,31 @@ impl Waiting {
         if missing.is_empty() {
             let agencies: Vec<String> =
                 self.gathering.outdated().into_iter().map(str::to_owned).collect();
-            let (outdated, why) = (agencies.join(", "), self.gathering.if_outdated());
+            let (outdated, why) = (agencies.join(", "), self.gathering.outdated_consequence());
             return (!agencies.is_empty()).then(|| Wait {
                 reason: WaitReason::AgenciesOutdated { agencies },
                 text: format!("waiting for a newer agency-node at {outdated}: {why}"),
             });
         }
-        let (mut strangers, mut away, mut without) = (Vec::new(), Vec::new(), Vec::new());
-        let mut older = Vec::new();
+        let (mut not_enrolled, mut away, mut without_dataset) =
+            (Vec::new(), Vec::new(), Vec::new());
+        let mut outdated_ledger = Vec::new();
         for agency in &missing {
             match (enrolled(agency), connected(agency)) {
-                (false, _) => strangers.push(*agency),
-                (true, false) if stays_away(agency) => older.push(*agency),
+                (false, _) => not_enrolled.push(*agency),
+                (true, false) if stays_away(agency) => outdated_ledger.push(*agency),
                 (true, false) => away.push(*agency),
-                (true, true) => without.push(*agency),
+                (true, true) => without_dataset.push(*agency),
             }
         }
         let why = [
-            ("not enrolled", strangers),
+            ("not enrolled", not_enrolled),
             ("not connected", away),
-            ("refuses to connect until the agency acts, because its budget ledger is outdated", older),
-            ("connected without that dataset", without),
+            (
+                "refuses to connect until the agency acts, because its budget ledger is outdated",
+                outdated_ledger,
+            ),
+            ("connected without that dataset", without_dataset),
         ];
         let why = why.into_iter().filter(|(_, names)| !names.is_empty());
         let why: Vec<String> =
@@ -125,7 +129,7 @@ mod tests {
             training_jobs: 1,
             other_jobs: Vec::new(),
             withdrawals: Vec::new(),
-            book: None,
+            ledger: None,
         };
         Session { id: 1, hello, frames: mpsc::channel(1).0, _keep: oneshot::channel().0 }
     }
@@ -135,15 +139,15 @@ mod tests {
         let job = include_str!("../../../../simulations/scenarios/demo/flights.toml");
         let mut spec = JobSpec::from_toml(job).unwrap();
         spec.agencies = ["nih", "nasa", "doe", "usda"].map(str::to_owned).into();
-        let mut waiting = Waiting::new(spec, None);
+        let mut waiting = WaitingJob::new(spec, None);
         let mut sessions: HashMap<String, Session> = HashMap::new();
         sessions.insert("nih".into(), session("flights"));
         sessions.insert("nasa".into(), session("other"));
-        let lacks = |waiting: &Waiting, sessions: &HashMap<String, Session>| {
+        let lacks = |waiting: &WaitingJob, sessions: &HashMap<String, Session>| {
             let connected = |name: &str| sessions.contains_key(name);
-            waiting.lacks(connected, |name| name == "nih", |name| name != "usda")
+            waiting.blocker(connected, |name| name == "nih", |name| name != "usda")
         };
-        waiting.look(&sessions);
+        waiting.update_presence(&sessions);
         let expected = "waiting for agencies with dataset flights: nasa, doe, usda (not enrolled: usda; not \
                         connected: doe; connected without that dataset: nasa)";
         let agencies = ["nasa", "doe", "usda"].map(str::to_owned).into();
@@ -152,10 +156,10 @@ mod tests {
         for name in ["nasa", "doe", "usda"] {
             sessions.insert(name.into(), session("flights"));
         }
-        waiting.look(&sessions);
+        waiting.update_presence(&sessions);
         assert_eq!(lacks(&waiting, &sessions), None);
         sessions.remove("nih");
-        waiting.look(&sessions);
+        waiting.update_presence(&sessions);
         let why = lacks(&waiting, &sessions).unwrap().text;
         assert!(why.ends_with(
             "(refuses to connect until the agency acts, because its budget ledger is outdated: nih)"

@@ -13,15 +13,15 @@ use tributary_wire::session::{Hello, Withdrawal};
 use super::Hub;
 
 /// Maximum withdrawals stored per tick, because rounds wait meanwhile.
-const AT_ONCE: usize = 16;
+const MAX_WITHDRAWALS_PER_TICK: usize = 16;
 
 /// Reported withdrawals that are not processed yet, by agency and dataset.
 #[derive(Debug, Default)]
-pub(super) struct Named(BTreeMap<(String, String), Withdrawal>);
+pub(super) struct PendingWithdrawals(BTreeMap<(String, String), Withdrawal>);
 
-impl Named {
+impl PendingWithdrawals {
     /// Replaces an agency's pending withdrawals with the complete list in its hello frame.
-    pub(super) fn hear(&mut self, agency: &str, hello: &Hello) {
+    pub(super) fn record_hello(&mut self, agency: &str, hello: &Hello) {
         self.0.retain(|(known, _), _| known != agency);
         for withdrawal in &hello.withdrawals {
             let dataset = (agency.to_owned(), withdrawal.dataset.to_string());
@@ -32,21 +32,21 @@ impl Named {
 
 impl Hub {
     /// Stores new withdrawals.
-    pub(super) async fn note_withdrawals(&mut self) {
+    pub(super) async fn store_withdrawals(&mut self) {
         if self.withdrawals.0.is_empty() {
             return;
         }
-        if let Err(error) = self.keep_withdrawals().await {
+        if let Err(error) = self.try_store_withdrawals().await {
             tracing::debug!(%error, "cannot store withdrawals yet");
         }
     }
 
-    async fn keep_withdrawals(&mut self) -> Result<(), StoreError> {
+    async fn try_store_withdrawals(&mut self) -> Result<(), StoreError> {
         let known = self.store.withdrawals().await?.into_iter();
         let mut known: BTreeSet<_> = known.map(|gone| (gone.agency, gone.dataset)).collect();
         let agencies = self.store.agencies().await?;
         self.withdrawals.0.retain(|dataset, _| !known.contains(dataset));
-        for _ in 0..AT_ONCE {
+        for _ in 0..MAX_WITHDRAWALS_PER_TICK {
             let Some(((agency, dataset), named)) = self.withdrawals.0.pop_first() else { break };
             let key = agencies.iter().find(|known| known.name == agency);
             let key = key.map(|known| VerifyingKey(known.signing_key));
@@ -55,7 +55,7 @@ impl Hub {
                 tracing::warn!(%agency, %dataset, "ignored a withdrawal without a valid agency signature");
                 continue;
             }
-            if !has_room(&known, &agency) {
+            if !is_below_limit(&known, &agency) {
                 tracing::warn!(%agency, %dataset, "ignored a withdrawal beyond the limit per agency");
                 continue;
             }
@@ -80,7 +80,7 @@ impl Hub {
 }
 
 /// Returns whether an agency is below the withdrawal limit, which ensures that all fit in one hello frame.
-fn has_room(known: &BTreeSet<(String, String)>, agency: &str) -> bool {
+fn is_below_limit(known: &BTreeSet<(String, String)>, agency: &str) -> bool {
     known.iter().filter(|(other, _)| other == agency).count() < MAX_WITHDRAWALS
 }
 
@@ -107,23 +107,23 @@ mod tests {
             training_jobs: 1,
             other_jobs: Vec::new(),
             withdrawals,
-            book: None,
+            ledger: None,
         }
     }
 
     #[test]
     fn an_agency_that_names_others_each_time_fills_neither_memory_nor_disk() {
-        let mut pending = Named::default();
+        let mut pending = PendingWithdrawals::default();
         for dataset in ["flights", "trains"] {
             let dataset = dataset.parse().unwrap();
             let named = Withdrawal { dataset, unix_seconds: 5, signature: [0; 64] };
-            pending.hear("nih", &hello(vec![named]));
+            pending.record_hello("nih", &hello(vec![named]));
         }
         let left: Vec<_> = pending.0.keys().map(|(_, dataset)| dataset.as_str()).collect();
         assert_eq!(left, ["trains"]);
 
         let all = (0..MAX_WITHDRAWALS).map(|i| ("nih".to_owned(), i.to_string())).collect();
-        assert!(!has_room(&all, "nih") && has_room(&all, "cdc"));
+        assert!(!is_below_limit(&all, "nih") && is_below_limit(&all, "cdc"));
     }
 
     #[tokio::test]
@@ -141,8 +141,8 @@ mod tests {
         // Every hello names all of them.
         for seconds in [5, 6] {
             let all = vec![named("flights", seconds, &key), named("trains", 5, &other)];
-            hub.withdrawals.hear("nih", &hello(all));
-            hub.note_withdrawals().await;
+            hub.withdrawals.record_hello("nih", &hello(all));
+            hub.store_withdrawals().await;
             assert!(hub.withdrawals.0.is_empty());
             let kept = hub.store.withdrawals().await.unwrap();
             let kept: Vec<_> = kept.iter().map(|gone| (gone.dataset.as_str(), gone.at)).collect();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use tonic::{Request, Response, Status};
-use tributary_control_plane::audit::{Act, Actor};
+use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::roster;
 use tributary_control_plane::identity::sign_in::codes;
 use tributary_control_plane::identity::trust::Trust;
@@ -57,13 +57,13 @@ impl MembershipService {
         request: Request<EnrolRequest>,
     ) -> Result<Response<EnrolReply>, Status> {
         let peer = request.extensions().get::<PeerInfo>().cloned();
-        let ask = Enrol::try_from(request.into_inner())
+        let parsed = Enrol::try_from(request.into_inner())
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
-        check_version(ask.protocol_version).map_err(Status::failed_precondition)?;
-        let token = EnrolmentToken::parse(&ask.token)
+        check_version(parsed.protocol_version).map_err(Status::failed_precondition)?;
+        let token = EnrolmentToken::parse(&parsed.token)
             .map_err(|e| Status::permission_denied(e.to_string()))?;
         let member = token.member();
-        match (member, &ask.signing_key) {
+        match (member, &parsed.signing_key) {
             (Member::Agency(_), None) => {
                 return Err(Status::invalid_argument("an agency needs a signing key to enrol"));
             }
@@ -85,10 +85,10 @@ impl MembershipService {
             Response::new(reply.into())
         };
         let repeatable =
-            ask.certificate_request.clone().map(|certificate_request| EnrolmentRequest {
+            parsed.certificate_request.clone().map(|certificate_request| EnrolmentRequest {
                 token_hash: token.secret_hash(),
                 certificate_request,
-                signing_key: ask.signing_key,
+                signing_key: parsed.signing_key,
             });
         if let Some(issued) = repeatable.as_ref().and_then(|request| self.replies.find(request)) {
             let stored = self.store.certificate(&issued.key).await.map_err(unavailable)?;
@@ -101,14 +101,14 @@ impl MembershipService {
         // Take the time before issuing: a certificate older than the last enrolment counts as replaced.
         let now = unix_now();
         // The request is checked before the token is used up: a mistake costs no token.
-        let (chain, certificate) = match &ask.certificate_request {
+        let (chain, certificate) = match &parsed.certificate_request {
             Some(request) => {
                 let (pem, new) = self.issue(authorities.issuing(), request, member, None, until)?;
                 (Some(pem), new)
             }
-            None => (None, foreign(member, peer.as_ref())?),
+            None => (None, foreign_certificate(member, peer.as_ref())?),
         };
-        let key = ask.signing_key.as_ref();
+        let key = parsed.signing_key.as_ref();
         let hash = token.secret_hash();
         let before = match key {
             Some(_) => self.store.agencies().await.map_err(unavailable)?,
@@ -116,7 +116,7 @@ impl MembershipService {
         };
         let enrolled = if until.is_some() {
             let added = self.store.enrol_by_code(&hash, &certificate, now).await;
-            added.map_err(unavailable)?.map_err(refused)?;
+            added.map_err(unavailable)?.map_err(refusal_status)?;
             member.to_string()
         } else {
             let enrolled =
@@ -142,7 +142,7 @@ impl MembershipService {
             );
         }
         let serial = certificate.serial.clone();
-        self.note(member, Act::Enrolled { member: member.to_string(), serial }).await?;
+        self.audit(member, AuditEvent::Enrolled { member: member.to_string(), serial }).await?;
         self.trust.refresh(&self.store).await;
         Ok(reply(chain))
     }
@@ -159,43 +159,50 @@ impl Membership for MembershipService {
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
-        let (member, shown) = require_member(&request)?;
-        let ask = Renew::try_from(request.into_inner())
+        let (member, presented) = require_member(&request)?;
+        let parsed = Renew::try_from(request.into_inner())
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let trusted: Vec<String> = ask.trusted_authorities.iter().map(hex::encode).collect();
+        let trusted: Vec<String> = parsed.trusted_authorities.iter().map(hex::encode).collect();
         let (name, now) = (member.to_string(), unix_now());
-        self.store.trusts(&name, &trusted.join(" "), now).await.map_err(unavailable)?;
-        if shown.foreign {
-            let seen = self.store.seen(&remembered(&name, &shown, FOREIGN, None), now).await;
+        self.store
+            .put_trusted_authorities(&name, &trusted.join(" "), now)
+            .await
+            .map_err(unavailable)?;
+        if presented.foreign {
+            let seen = self
+                .store
+                .put_foreign_certificate(&certificate_row(&name, &presented, FOREIGN, None), now)
+                .await;
             seen.map_err(unavailable)?;
         }
         let authorities = self.trust.authorities();
         let issuer = authorities.issuing().fingerprint().to_string();
-        let (chain, renew_now) = match &ask.certificate_request {
-            Some(_) if shown.foreign => {
+        let (chain, renew_now) = match &parsed.certificate_request {
+            Some(_) if presented.foreign => {
                 return Err(Status::failed_precondition(
                     "this agency's certificates come from its own authority: renew there",
                 ));
             }
             Some(request) => {
-                let parent = Some(shown.serial.clone());
+                let parent = Some(presented.serial.clone());
                 // Only a sign-in at the identity provider extends the lifetime. Changing the key or authority does
                 // not.
-                let is_vouched = self.store.has_account(&name).await.map_err(unavailable)?;
-                let until = is_vouched.then_some(shown.not_after);
+                let has_account = self.store.has_account(&name).await.map_err(unavailable)?;
+                let until = has_account.then_some(presented.not_after);
                 let (pem, new) =
                     self.issue(authorities.issuing(), request, &member, parent, until)?;
-                let renewed = self.store.renewed(&new, now).await.map_err(unavailable)?;
-                renewed.map_err(refused)?;
-                let (from, serial) = (&shown.serial, &new.serial);
+                let renewed =
+                    self.store.put_renewed_certificate(&new, now).await.map_err(unavailable)?;
+                renewed.map_err(refusal_status)?;
+                let (from, serial) = (&presented.serial, &new.serial);
                 tracing::info!(%member, %from, %serial, "certificate renewed");
                 let (from, serial) = (from.clone(), serial.clone());
-                self.note(&member, Act::Renewed { member: name, from, serial }).await?;
+                self.audit(&member, AuditEvent::Renewed { member: name, from, serial }).await?;
                 (Some(pem), false)
             }
-            None if shown.foreign => (None, false),
+            None if presented.foreign => (None, false),
             None => {
-                let known = self.store.certificate(&shown.key.0).await.map_err(unavailable)?;
+                let known = self.store.certificate(&presented.key.0).await.map_err(unavailable)?;
                 (None, known.is_none_or(|known| known.certificate.issuer != issuer))
             }
         };
@@ -206,9 +213,9 @@ impl Membership for MembershipService {
 }
 
 impl MembershipService {
-    async fn note(&self, member: &Member, act: Act) -> Result<(), Status> {
+    async fn audit(&self, member: &Member, act: AuditEvent) -> Result<(), Status> {
         let actor = Actor::new(self.identity.clone(), member.to_string());
-        actor.note(&self.store, act).await.map_err(unavailable)
+        actor.log_event(&self.store, act).await.map_err(unavailable)
     }
 
     /// Issues a certificate that expires at `until`, or after the default lifetime.
@@ -229,25 +236,25 @@ impl MembershipService {
             .and_then(|leaf| PeerCertificate::read(&leaf, false))
             .map_err(|e| Status::internal(e.to_string()))?;
         let issuer = ca.fingerprint().to_string();
-        let new = remembered(&member.to_string(), &read, &issuer, renewed_from);
+        let new = certificate_row(&member.to_string(), &read, &issuer, renewed_from);
         Ok((pem, new))
     }
 }
 
 /// Returns the certificate that an agency with its own authority presents during enrolment.
-fn foreign(member: &Member, peer: Option<&PeerInfo>) -> Result<NewCertificate, Status> {
-    let shown = peer.and_then(|peer| match (&peer.identity, &peer.certificate) {
-        (PeerIdentity::Member(shown), Some(certificate)) if certificate.foreign => {
-            Some((shown, certificate))
+fn foreign_certificate(member: &Member, peer: Option<&PeerInfo>) -> Result<NewCertificate, Status> {
+    let presented = peer.and_then(|peer| match (&peer.identity, &peer.certificate) {
+        (PeerIdentity::Member(presented), Some(certificate)) if certificate.foreign => {
+            Some((presented, certificate))
         }
         _ => None,
     });
-    match shown {
-        Some((shown, certificate)) if shown == member => {
-            Ok(remembered(&member.to_string(), certificate, FOREIGN, None))
+    match presented {
+        Some((presented, certificate)) if presented == member => {
+            Ok(certificate_row(&member.to_string(), certificate, FOREIGN, None))
         }
-        Some((shown, _)) => Err(Status::permission_denied(format!(
-            "the token is for {member}, the certificate of this connection is {shown}'s"
+        Some((presented, _)) => Err(Status::permission_denied(format!(
+            "the token is for {member}, the certificate of this connection is {presented}'s"
         ))),
         None => Err(Status::invalid_argument(format!(
             "there is neither a certificate request nor a certificate of an authority that \
@@ -256,7 +263,7 @@ fn foreign(member: &Member, peer: Option<&PeerInfo>) -> Result<NewCertificate, S
     }
 }
 
-fn remembered(
+fn certificate_row(
     member: &str,
     certificate: &PeerCertificate,
     issuer: &str,
@@ -273,7 +280,7 @@ fn remembered(
     }
 }
 
-fn refused(refusal: CertificateRefusal) -> Status {
+fn refusal_status(refusal: CertificateRefusal) -> Status {
     match refusal {
         CertificateRefusal::TooMany => Status::resource_exhausted(refusal.to_string()),
         _ => Status::permission_denied(refusal.to_string()),

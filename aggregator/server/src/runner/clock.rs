@@ -6,7 +6,7 @@ use tributary_coordinator::Now;
 
 /// Maximum idle time that is counted. The hub ticks five times a second, so a longer gap is the hub's delay and not an
 /// agency's.
-const LONGEST_REST: Duration = Duration::from_secs(1);
+const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// The elapsed time of a job, starting at 0.
 #[derive(Debug, Default)]
@@ -19,23 +19,23 @@ pub(super) struct Clock {
 
 impl Clock {
     pub(super) fn now(&mut self) -> Now {
-        self.count(Duration::MAX);
+        self.advance(Duration::MAX);
         Now { millis: self.counted.as_millis() as u64, unix: tributary_control_plane::unix_now() }
     }
 
     /// Marks the start of a wait for the hub or the store.
-    pub(super) fn rest(&mut self) {
-        self.count(Duration::MAX);
+    pub(super) fn begin_wait(&mut self) {
+        self.advance(Duration::MAX);
     }
 
     /// Marks the arrival of a command from the hub.
     pub(super) fn wake(&mut self) {
-        self.count(LONGEST_REST);
+        self.advance(MAX_IDLE_TIME);
     }
 
     /// Marks the end of a wait for the store, which is not counted.
-    pub(super) fn stored(&mut self) {
-        self.count(Duration::ZERO);
+    pub(super) fn end_store_wait(&mut self) {
+        self.advance(Duration::ZERO);
     }
 
     #[cfg(test)]
@@ -44,10 +44,10 @@ impl Clock {
     }
 
     /// Adds the time since the last update, up to `limit`.
-    fn count(&mut self, most: Duration) {
+    fn advance(&mut self, limit: Duration) {
         let now = Instant::now();
         let passed = self.since.replace(now).map_or(Duration::ZERO, |since| now - since);
-        self.counted += passed.min(most);
+        self.counted += passed.min(limit);
     }
 }
 
@@ -63,8 +63,8 @@ mod tests {
             then(&mut clock);
             clock.counted.as_secs()
         };
-        assert!(after_a_minute(Clock::rest) >= 60);
+        assert!(after_a_minute(Clock::begin_wait) >= 60);
         assert_eq!(after_a_minute(Clock::wake), 1);
-        assert_eq!(after_a_minute(Clock::stored), 0);
+        assert_eq!(after_a_minute(Clock::end_store_wait), 0);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tributary_control_plane::audit::Act;
+use tributary_control_plane::audit::AuditEvent;
 use tributary_control_plane::jobs::reasons;
 use tributary_coordinator::bridge::frame_bytes;
 use tributary_coordinator::record::KIND_ABORT;
@@ -16,10 +16,10 @@ use super::messages::Report;
 use super::scratch::StoredBlob;
 
 /// How old the progress that `status` shows may be while a round runs.
-const PROGRESS_AGE: Duration = Duration::from_secs(1);
+const MAX_PROGRESS_AGE: Duration = Duration::from_secs(1);
 
 impl Runner {
-    pub(super) async fn carry_out(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
+    pub(super) async fn apply_effects(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         for effect in effects {
             if self.is_over {
                 break;
@@ -35,7 +35,7 @@ impl Runner {
             }
             match effect {
                 Effect::Persist(update) => self.persist(*update).await?,
-                Effect::Disconnect(node, reason) => self.break_off(node, Some(reason)),
+                Effect::Disconnect(node, reason) => self.abort_session(node, Some(reason)),
                 Effect::Finished { complete, reason } => {
                     let state = job_state(complete);
                     tracing::info!(job = %self.id, %state, %reason, "job is over");
@@ -45,7 +45,7 @@ impl Runner {
                 _ => {}
             }
         }
-        self.watch();
+        self.update_metrics();
         Ok(())
     }
 
@@ -53,8 +53,8 @@ impl Runner {
         self.is_over = true;
         let metrics = &self.context.writer.metrics;
         match self.is_question() {
-            true => metrics.question_over(complete, self.began.elapsed()),
-            false => metrics.job_over(complete),
+            true => metrics.query_ended(complete, self.began.elapsed()),
+            false => metrics.job_ended(complete),
         }
     }
 
@@ -63,17 +63,19 @@ impl Runner {
         let checkpoint = update.checkpoint.as_ref().and_then(|head| self.bridge.checkpoint(head));
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
         let (certified, finished) = (update.certified.is_some(), update.finished.clone());
-        let commit =
-            Commit { sources: std::mem::take(&mut self.sources.new), ..commit_of(update)? };
+        let commit = Commit {
+            sources: std::mem::take(&mut self.sources.new),
+            ..commit_from_update(update)?
+        };
         if let Some(progress) = &commit.progress {
-            self.progress_said.clone_from(progress);
+            self.stored_progress.clone_from(progress);
             self.progress_at = Instant::now();
         }
         if !self.commit(commit).await? {
             return Ok(());
         }
         if let Some((complete, reason)) = finished {
-            self.note(Act::JobEnded { job: self.id.clone(), complete, reason }).await?;
+            self.audit(AuditEvent::JobEnded { job: self.id.clone(), complete, reason }).await?;
         }
         let (metrics, trains) = (&self.context.writer.metrics, !self.is_question());
         if certified && trains {
@@ -84,7 +86,7 @@ impl Runner {
         }
         if certified {
             self.since_round = Instant::now();
-            self.bridge.begun();
+            self.bridge.drop_start_state();
         }
         if let Some(frame) = checkpoint {
             self.roster().for_each(|node| self.send(node, vec![frame.clone()]));
@@ -98,9 +100,9 @@ impl Runner {
     /// # Errors
     /// If the store as a whole fails, or another process owns the job.
     pub(super) async fn commit(&mut self, commit: Commit<StoredBlob>) -> anyhow::Result<bool> {
-        self.clock.rest();
+        self.clock.begin_wait();
         let stored = self.context.writer.commit(&self.id, commit).await;
-        self.clock.stored();
+        self.clock.end_store_wait();
         let reason = match stored {
             Ok(()) => return Ok(true),
             Err(error @ StoreError::NotOwner(_)) => return Err(error.into()),
@@ -121,35 +123,35 @@ impl Runner {
         Ok(false)
     }
 
-    pub(super) async fn note(&mut self, act: Act) -> anyhow::Result<()> {
-        self.clock.rest();
-        self.context.writer.note(act).await?;
-        self.clock.stored();
+    pub(super) async fn audit(&mut self, act: AuditEvent) -> anyhow::Result<()> {
+        self.clock.begin_wait();
+        self.context.writer.audit(act).await?;
+        self.clock.end_store_wait();
         Ok(())
     }
 
     /// Stores the progress that `status` shows. Writes are throttled, because a delay is harmless.
-    pub(super) async fn show_progress(&mut self) -> anyhow::Result<()> {
-        if self.is_over || self.progress_at.elapsed() < PROGRESS_AGE {
+    pub(super) async fn store_progress(&mut self) -> anyhow::Result<()> {
+        if self.is_over || self.progress_at.elapsed() < MAX_PROGRESS_AGE {
             return Ok(());
         }
         self.progress_at = Instant::now();
         let text = serde_json::to_string(&self.coordinator.progress())?;
-        if self.progress_said != text {
-            self.progress_said.clone_from(&text);
+        if self.stored_progress != text {
+            self.stored_progress.clone_from(&text);
             self.commit(Commit { progress: Some(text), ..Commit::default() }).await?;
         }
         Ok(())
     }
 
     /// Updates the metrics of a training job.
-    fn watch(&mut self) {
+    fn update_metrics(&mut self) {
         if self.is_question() || self.is_over {
             return;
         }
         let (metrics, stage) = (&self.context.writer.metrics, self.coordinator.stage());
         if stage != self.stage {
-            metrics.phase_over(self.stage, self.since_stage.elapsed());
+            metrics.phase_ended(self.stage, self.since_stage.elapsed());
             (self.stage, self.since_stage) = (stage, Instant::now());
         }
         let (round, plan) = (self.coordinator.state().completed, self.coordinator.job().plan());
@@ -164,13 +166,13 @@ impl Runner {
             self.context.writer.metrics.sent(frame_bytes(&frame));
             if queue.try_send(frame).is_err() {
                 // The node has disconnected or is too slow.
-                return self.break_off(node, None);
+                return self.abort_session(node, None);
             }
         }
     }
 
     /// Asks the hub to close an agency's session. The hub notifies all of the agency's jobs, including this one.
-    fn break_off(&mut self, node: NodeIndex, why: Option<String>) {
+    fn abort_session(&mut self, node: NodeIndex, why: Option<String>) {
         let agency = self.agency(node).map(str::to_owned);
         if let Some(link) = agency.and_then(|agency| self.links.remove(&agency)) {
             self.context.report(Report::Broken { agency: link.agency, session: link.session, why });
@@ -191,7 +193,7 @@ fn job_state(complete: bool) -> JobState {
 }
 
 /// Converts a coordinator's update to a store commit.
-pub(super) fn commit_of(update: DurableUpdate) -> anyhow::Result<Commit<StoredBlob>> {
+pub(super) fn commit_from_update(update: DurableUpdate) -> anyhow::Result<Commit<StoredBlob>> {
     let record = update
         .entries
         .iter()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tributary_coordinator::precedence::Claim;
-use tributary_coordinator::{Capacity, Standing, Timeouts};
+use tributary_coordinator::{Capacity, Timeouts, TurnReadiness};
 use tributary_job::Manifest;
 use tributary_wire::session::{FromNode, Hello, ToNode};
 
@@ -68,13 +68,13 @@ pub(crate) enum Command {
     },
     /// Repeats the offer to busy nodes, which do not report when they are free. While the job is behind another at one
     /// of its agencies, a busy node does not end it: the node may lack memory or budget for both.
-    AskBusy {
+    RetryBusy {
         is_behind: bool,
     },
     /// Ends the job's turn after the running attempt.
     Hold,
     /// Gives the job the turn.
-    GoOn,
+    Proceed,
     /// No further attempt begins in this process.
     Drain,
     /// Hands the job over to another process: once no work is lost, or immediately if that process already owns it.
@@ -82,13 +82,13 @@ pub(crate) enum Command {
         at_once: bool,
     },
     #[cfg(test)]
-    Later(std::time::Duration),
+    AdvanceClock(std::time::Duration),
 }
 
 impl Command {
     /// Returns whether the hub must see this command's outcome before it schedules the job again.
-    pub(crate) fn is_about_turn(&self) -> bool {
-        matches!(self, Self::Hold | Self::GoOn | Self::Drain)
+    pub(crate) fn affects_turn(&self) -> bool {
+        matches!(self, Self::Hold | Self::Proceed | Self::Drain)
     }
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct View {
     pub(crate) hash: Option<[u8; 32]>,
     /// Estimated peak memory in bytes, set together with the hash.
     pub(crate) memory: Option<u64>,
-    pub(crate) standing: Standing,
+    pub(crate) standing: TurnReadiness,
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
     pub(crate) in_attempt: bool,
@@ -117,7 +117,7 @@ impl View {
         handled: 0,
         hash: None,
         memory: None,
-        standing: Standing::Asking,
+        standing: TurnReadiness::AwaitingReplies,
         is_offered: true,
         in_attempt: false,
         last_attempt: 0,

@@ -44,7 +44,7 @@ struct Runner {
     since_stage: Instant,
     since_round: Instant,
     /// The progress that was last written for `status`, and when.
-    progress_said: String,
+    stored_progress: String,
     progress_at: Instant,
     is_over: bool,
     /// Whether the task exits, for a handover, once no attempt is running.
@@ -67,9 +67,9 @@ pub(crate) async fn run(
     // Startup counts as the first command.
     let (mut handled, mut is_about_turn) = (1, true);
     while !job.is_over {
-        job.show(&view, handled, is_about_turn);
-        job.clock.rest();
-        let command = match job.is_leaving && job.coordinator.rests() {
+        job.publish_view(&view, handled, is_about_turn);
+        job.clock.begin_wait();
+        let command = match job.is_leaving && job.coordinator.is_idle() {
             true => return Ok(Exit::Stopped),
             false => commands.recv().await,
         };
@@ -78,8 +78,8 @@ pub(crate) async fn run(
             return Ok(Exit::Stopped);
         };
         job.clock.wake();
-        (handled, is_about_turn) = (handled + 1, command.is_about_turn());
-        job.obey(command).await?;
+        (handled, is_about_turn) = (handled + 1, command.affects_turn());
+        job.handle_command(command).await?;
     }
     Ok(Exit::Over(job.links.values().map(|link| link.session).collect()))
 }
@@ -99,19 +99,19 @@ impl Runner {
             stage,
             since_stage: now,
             since_round: now,
-            progress_said: String::new(),
+            stored_progress: String::new(),
             progress_at: now,
             is_over: false,
             is_leaving: false,
         }
     }
 
-    async fn obey(&mut self, command: Command) -> anyhow::Result<()> {
+    async fn handle_command(&mut self, command: Command) -> anyhow::Result<()> {
         match command {
             Command::Connected(link) => {
                 let agency = link.agency.clone();
                 self.links.insert(agency.clone(), *link);
-                self.arrived(&agency).await
+                self.on_connected(&agency).await
             }
             Command::Disconnected(agency) => {
                 self.links.remove(&agency);
@@ -130,26 +130,26 @@ impl Runner {
                     self.check_cancelled().await?;
                 }
                 self.handle(Event::Tick).await?;
-                self.show_progress().await
+                self.store_progress().await
             }
-            Command::AskBusy { is_behind } if self.coordinator.is_offered() => {
+            Command::RetryBusy { is_behind } if self.coordinator.is_offered() => {
                 if is_behind {
                     self.coordinator.wait_for_busy(self.clock.now());
                 }
-                for agency in self.coordinator.away() {
-                    self.arrived(&agency).await?;
+                for agency in self.coordinator.unavailable_agencies() {
+                    self.on_connected(&agency).await?;
                 }
                 Ok(())
             }
-            Command::AskBusy { .. } => Ok(()),
+            Command::RetryBusy { .. } => Ok(()),
             Command::Hold => {
                 self.coordinator.hold();
                 Ok(())
             }
-            Command::GoOn => {
+            Command::Proceed => {
                 let now = self.clock.now();
-                let effects = blocking(|| self.coordinator.go_on(now));
-                self.carry_out(effects).await
+                let effects = blocking(|| self.coordinator.release_hold(now));
+                self.apply_effects(effects).await
             }
             Command::Drain => {
                 self.coordinator.drain();
@@ -163,7 +163,7 @@ impl Runner {
                 Ok(())
             }
             #[cfg(test)]
-            Command::Later(time) => {
+            Command::AdvanceClock(time) => {
                 self.clock.skip(time);
                 Ok(())
             }
@@ -171,12 +171,12 @@ impl Runner {
     }
 
     /// Reports an agency to the coordinator as connected, if it has a session.
-    async fn arrived(&mut self, agency: &str) -> anyhow::Result<()> {
+    async fn on_connected(&mut self, agency: &str) -> anyhow::Result<()> {
         let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
             return Ok(());
         };
         let resume = match self.is_question() {
-            true => self.bridge.resume_question(&link.hello, self.coordinator.epoch()),
+            true => self.bridge.resume_query(&link.hello, self.coordinator.epoch()),
             false => self.bridge.resume(&link.hello),
         };
         // Send the checkpoint, so that the node can verify it against those that it received earlier.
@@ -191,11 +191,11 @@ impl Runner {
         let node = self.index_of(agency).filter(|_| self.links.contains_key(agency));
         let Some(node) = node else { return Ok(()) };
         if let FromNode::JobReply(reply) = &mut frame {
-            self.take_source(agency, reply).await;
+            self.record_source(agency, reply).await;
         }
         let Some(event) = self.bridge.event(node, frame) else { return Ok(()) };
         let spec = self.coordinator.job().spec();
-        let event = refusals::explain(&self.context.writer.store, event, spec).await;
+        let event = refusals::explain_refusal(&self.context.writer.store, event, spec).await;
         self.handle(event).await
     }
 
@@ -221,21 +221,21 @@ impl Runner {
         }
         let now = self.clock.now();
         let effects = blocking(|| self.coordinator.handle(now, event));
-        self.carry_out(effects).await
+        self.apply_effects(effects).await
     }
 
     /// Publishes the job's state, and wakes the hub if scheduling may depend on it.
-    fn show(&self, view: &watch::Sender<View>, handled: u64, is_awaited: bool) {
+    fn publish_view(&self, view: &watch::Sender<View>, handled: u64, is_awaited: bool) {
         let (before, job) = (view.borrow().clone(), &self.coordinator);
         // Past the offer the claim stays the same, and frames are many.
         let may_change = !self.is_question() && (before.is_offered || job.is_offered());
         let claim = may_change.then(|| Arc::new(job.claim(self.context.rank)));
         let now = View {
             handled,
-            standing: job.standing(),
+            standing: job.readiness(),
             is_offered: job.is_offered(),
             in_attempt: job.in_attempt(),
-            last_attempt: job.last_attempt(),
+            last_attempt: job.last_attempt_millis(),
             claim: claim.or(before.claim),
             ..before
         };
@@ -247,7 +247,7 @@ impl Runner {
     }
 
     fn is_question(&self) -> bool {
-        self.coordinator.job().spec().is_question()
+        self.coordinator.job().spec().is_query()
     }
 
     /// Returns an agency's index in the roster.

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, bail};
 use tokio::sync::watch;
-use tributary_control_plane::audit::Act;
+use tributary_control_plane::audit::AuditEvent;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::identity::requesters;
 use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
@@ -16,7 +16,7 @@ use tributary_job::{Job, Manifest, StartModel};
 use tributary_store::{Commit, JobState, StoreError};
 
 use super::Runner;
-use super::effects::commit_of;
+use super::effects::commit_from_update;
 use super::messages::{Context, Opening, View};
 use crate::blocking;
 
@@ -30,14 +30,14 @@ pub(super) async fn open(
     context: Context,
     view: &watch::Sender<View>,
 ) -> anyhow::Result<Option<Runner>> {
-    let (made, is_new) = match opening {
+    let (started, is_new) = match opening {
         Opening::Begin { manifest, from_job } => {
             (begin(&context, *manifest, from_job).await?, true)
         }
         Opening::Restore(job) => (restore(&context, *job).await?, false),
     };
-    let (mut coordinator, mut bridge, effects) = match made {
-        Ok(made) => made,
+    let (mut coordinator, mut bridge, effects) = match started {
+        Ok(started) => started,
         Err(error) => {
             context.writer.fail(&id, format!("{error:#}")).await?;
             return Ok(None);
@@ -46,18 +46,19 @@ pub(super) async fn open(
     coordinator.set_capacity(context.capacity);
     bridge.set_requester(requesters::of_job(&context.writer.store, &id).await?);
     let job = coordinator.job();
-    let needs = ResourceEstimate::of(job.plan(), &job.spec().training, context.capacity.uploads);
+    let needs =
+        ResourceEstimate::from_plan(job.plan(), &job.spec().training, context.capacity.uploads);
     view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(needs.memory)));
     let mut runner = Runner::new(id, context, (coordinator, bridge));
     match is_new {
-        true => runner.store_beginning(effects).await?,
-        false => runner.go_on_after_restart().await?,
+        true => runner.store_start(effects).await?,
+        false => runner.resume_after_restart().await?,
     }
     Ok(Some(runner))
 }
 
 /// A coordinator with its initial effects, or the reason why the job cannot run.
-type Made = anyhow::Result<(Coordinator, Bridge, Vec<Effect>)>;
+type StartResult = anyhow::Result<(Coordinator, Bridge, Vec<Effect>)>;
 
 /// # Errors
 /// From a database that cannot be read now, which is no reason to fail the job.
@@ -65,7 +66,7 @@ async fn begin(
     context: &Context,
     mut manifest: Manifest,
     from_job: Option<String>,
-) -> anyhow::Result<Made> {
+) -> anyhow::Result<StartResult> {
     let other = match predecessor(context, from_job.as_deref()).await {
         Ok(other) => other,
         Err(OperationError::Store(error)) => return Err(error.into()),
@@ -75,8 +76,8 @@ async fn begin(
     Ok(blocking(|| {
         manifest.start = other.as_ref().map(Predecessor::start).transpose()?;
         let job = Job::new(manifest)?;
-        let (bridge, start, setup) = parts(context, &job, other.as_ref())?;
-        let (coordinator, effects) = Coordinator::begin(job, start, setup, at_first())?;
+        let (bridge, start, setup) = coordinator_inputs(context, &job, other.as_ref())?;
+        let (coordinator, effects) = Coordinator::begin(job, start, setup, initial_time())?;
         Ok((coordinator, bridge, effects))
     }))
 }
@@ -84,7 +85,7 @@ async fn begin(
 /// # Errors
 /// From the database, if the job's snapshot or state is damaged, or if the job that it goes on from is lost. An operator can
 /// repair these, whereas an end of the job would be final.
-async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result<Made> {
+async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result<StartResult> {
     let certified = context.writer.store.state(&job.id).await?.map(|s| (s.bytes, s.certificate));
     let other = match predecessor(context, job.from_job.as_deref()).await {
         Ok(other) => other,
@@ -100,31 +101,31 @@ async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result
     };
     let snapshot = serde_json::from_slice(job.snapshot.as_deref().unwrap_or_default());
     let snapshot: Snapshot = snapshot.context(StoreError::Corrupt("job.snapshot"))?;
-    let made: Made = blocking(|| {
+    let started: StartResult = blocking(|| {
         let text = job.manifest.as_deref().ok_or(StoreError::Corrupt("job.manifest"))?;
         let planned = Job::from_canonical(text)?;
-        let (mut bridge, start, setup) = parts(context, &planned, other.as_ref())?;
+        let (mut bridge, start, setup) = coordinator_inputs(context, &planned, other.as_ref())?;
         if certified.is_some() {
-            bridge.begun();
+            bridge.drop_start_state();
         }
         let coordinator =
-            Coordinator::restore(planned, start, setup, at_first(), &snapshot, certified)?;
+            Coordinator::restore(planned, start, setup, initial_time(), &snapshot, certified)?;
         Ok((coordinator, bridge, Vec::new()))
     });
-    match made {
+    match started {
         Err(error) if matches!(error.downcast_ref(), Some(CoordinatorError::Stored(_))) => {
             Err(error.context(StoreError::Corrupt("job.state")))
         }
-        made => Ok(made),
+        started => Ok(started),
     }
 }
 
 impl Runner {
     /// Commits the manifest, the first job log entry and the snapshot atomically.
-    async fn store_beginning(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
+    async fn store_start(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         let mut effects = effects.into_iter();
         let first = match effects.next() {
-            Some(Effect::Persist(update)) => commit_of(*update)?,
+            Some(Effect::Persist(update)) => commit_from_update(*update)?,
             _ => Commit::default(),
         };
         let job = self.coordinator.job();
@@ -134,18 +135,18 @@ impl Runner {
             return Ok(());
         }
         tracing::info!(job = %self.id, "job begins");
-        self.note(Act::JobStarted { job: self.id.clone(), hash }).await?;
-        self.carry_out(effects.collect()).await
+        self.audit(AuditEvent::JobStarted { job: self.id.clone(), hash }).await?;
+        self.apply_effects(effects.collect()).await
     }
 
     /// Resumes a restored job. A query in progress ends instead, because agencies that also restarted have closed it. A
     /// query that awaits acceptance keeps waiting.
-    async fn go_on_after_restart(&mut self) -> anyhow::Result<()> {
+    async fn resume_after_restart(&mut self) -> anyhow::Result<()> {
         self.coordinator.hold();
         let (job, state) = (self.coordinator.job(), self.coordinator.state());
         if !self.is_question() {
             tracing::info!(job = %self.id, round = state.completed, "job resumes after a restart");
-            return self.carry_out(Vec::new()).await;
+            return self.apply_effects(Vec::new()).await;
         }
         match job.plan().next(state.outline()) {
             // Key agreement has not started.
@@ -158,7 +159,7 @@ impl Runner {
 }
 
 /// Returns the initial time of a job's clock.
-fn at_first() -> Now {
+fn initial_time() -> Now {
     Now { millis: 0, unix: unix_now() }
 }
 
@@ -174,17 +175,19 @@ async fn predecessor(
 }
 
 /// Builds a job's protocol bridge, starting model and coordinator setup.
-fn parts(
+fn coordinator_inputs(
     context: &Context,
     job: &Job,
     other: Option<&Predecessor>,
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
     let (writer, all) = (&context.writer, context.timeouts);
-    let timeouts = match job.spec().is_question() {
+    let timeouts = match job.spec().is_query() {
         // A round of an analysis computes on every row.
-        true if job.plan().is_analysis => Timeouts { rejoin: crate::turns::longest(all), ..all },
+        true if job.plan().is_analysis => {
+            Timeouts { rejoin: crate::turns::max_training_pause(all), ..all }
+        }
         // A query does no training, and waits only briefly for a node to reconnect.
-        true => Timeouts { train: all.step, rejoin: crate::turns::longest(all), ..all },
+        true => Timeouts { train: all.step, rejoin: crate::turns::max_training_pause(all), ..all },
         false => all,
     };
     let scratch = super::scratch::in_folder(writer.scratch_folder.clone());
@@ -192,6 +195,6 @@ fn parts(
     let bridge = Bridge::new(job, &writer.identity);
     let Some(other) = other else { return Ok((bridge, None, setup)) };
     let (state, certificate) = (other.state.clone(), other.certificate.clone());
-    let bridge = bridge.going_on_from(&other.job, other.round, state, certificate)?;
+    let bridge = bridge.with_predecessor(&other.job, other.round, state, certificate)?;
     Ok((bridge, Some(other.model(job.manifest())?), setup))
 }

@@ -13,14 +13,14 @@ use tributary_value::terminal::printable;
 use tributary_wire::session::RefusalCode;
 
 /// The explanation and remedy for a changed dataset.
-const CHANGED: &str = "the agency's dataset has changed since the job began, or is a database that was read again, and a job with held-out \
+const DATASET_CHANGED_TEXT: &str = "the agency's dataset has changed since the job began, or is a database that was read again, and a job with held-out \
  records cannot continue on different data; a new job reads the current data";
 
 /// Number of hexadecimal digits in a study's short identifier.
-const SHORT: usize = 12;
+const SHORT_HASH_DIGITS: usize = 12;
 
 /// Appends an explanation to a refusal whose code is not self-explanatory.
-pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Event {
+pub(super) async fn explain_refusal(store: &Store, event: Event, spec: &JobSpec) -> Event {
     let Event::Refused(node, refusal, mut reason) = event else { return event };
     let is_code = |code: RefusalCode| reason.cause() == Some(code);
     let code = RefusalCode::ApprovalRefused;
@@ -29,28 +29,28 @@ pub(super) async fn explain(store: &Store, event: Event, spec: &JobSpec) -> Even
         reason.text = format!("{code}: a data steward there writes: \"{}\"", printable(message));
         return Event::Refused(node, refusal, reason);
     }
-    let words = if is_code(RefusalCode::UnknownStudy) {
-        study_is_over(store, spec).await
-    } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_question() {
+    let explanation = if is_code(RefusalCode::UnknownStudy) {
+        study_expiry_message(store, spec).await
+    } else if is_code(RefusalCode::ApprovalRefused) && !spec.is_query() {
         Some("a data steward there has decided against it".to_owned())
-    } else if is_code(RefusalCode::OutsideProject) && !spec.is_question() {
+    } else if is_code(RefusalCode::OutsideProject) && !spec.is_query() {
         Some(OUTSIDE_PROJECT.to_owned())
     } else if is_code(RefusalCode::DatasetChanged) {
-        Some(CHANGED.to_owned())
+        Some(DATASET_CHANGED_TEXT.to_owned())
     } else {
         None
     };
-    if let Some(words) = words {
-        reason.text += &format!(": {words}");
+    if let Some(explanation) = explanation {
+        reason.text += &format!(": {explanation}");
     }
     Event::Refused(node, refusal, reason)
 }
 
 /// Returns a message if the job's study has expired.
-async fn study_is_over(store: &Store, spec: &JobSpec) -> Option<String> {
+async fn study_expiry_message(store: &Store, spec: &JobSpec) -> Option<String> {
     let stored = studies::resolve(&View::whole(store), spec.study.as_ref()?).await.ok()?;
     let study = Study::from_canonical(&stored.text).ok()?;
-    let short: String = hex::encode(stored.hash).chars().take(SHORT).collect();
+    let short: String = hex::encode(stored.hash).chars().take(SHORT_HASH_DIGITS).collect();
     is_over(&study, unix_now())
         .then(|| format!("its study {short} was for jobs until {}", study.until))
 }
@@ -88,7 +88,7 @@ mod tests {
                 "approval-refused",
                 "approval-refused: a data steward there has decided against it",
             ),
-            ("01", "dataset-changed", &format!("dataset-changed: {CHANGED}")),
+            ("01", "dataset-changed", &format!("dataset-changed: {DATASET_CHANGED_TEXT}")),
             ("01", "budget-spent", "budget-spent"),
             (
                 "01",
@@ -99,7 +99,7 @@ mod tests {
             spec.study = Some(study.repeat(32));
             let refused =
                 |reason: &str| Event::Refused(NodeIndex(1), Refusal::Final, parse_refusal(reason));
-            assert_eq!(explain(&store, refused(code), &spec).await, refused(expected));
+            assert_eq!(explain_refusal(&store, refused(code), &spec).await, refused(expected));
         }
     }
 }

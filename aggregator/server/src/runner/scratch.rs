@@ -8,7 +8,7 @@ use tributary_secagg::{Blob, Scratch};
 use tributary_store::{PiecewiseValue, Store};
 
 /// Values below this size in bytes stay in memory, so that queries and small models need no scratch file.
-const LONG: usize = 1 << 20;
+const MIN_SPILL_BYTES: usize = 1 << 20;
 
 /// Returns the scratch folder. It is beside the database, because `/tmp` may be backed by memory.
 pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
@@ -23,7 +23,7 @@ pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {
 
 /// Creates a job's scratch storage in `folder`.
 pub(super) fn in_folder(folder: Arc<ScratchFolder>) -> Scratch {
-    Scratch::new(LONG, move || folder.file())
+    Scratch::new(MIN_SPILL_BYTES, move || folder.file())
 }
 
 /// A sum or a state as the store reads it.

@@ -7,35 +7,35 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use tributary_control_plane::models::lineage::sources::{card, read};
+use tributary_control_plane::models::lineage::sources::{find_card, parse_statement};
 use tributary_job::catalogue::card_digest;
 use tributary_job::source::{SignedSource, SourceStatement};
 use tributary_job::{Version, canonical_json};
 use tributary_store::{Store, StoredSource};
 use tributary_wire::Text;
-use tributary_wire::session::{JobAnswer, JobReply, RefusalCode, Signed};
+use tributary_wire::session::{JobAnswer, JobReply, RefusalCode, SignedJson};
 
 use super::Runner;
 
 /// Maximum statements per agency and job. An agency sends a new one when its approval or dataset card changes.
-const MOST: u32 = 100;
+const MAX_STATEMENTS: u32 = 100;
 
 /// The source statements of a job's agencies.
 #[derive(Debug, Default)]
 pub(super) struct Sources {
     /// Each agency's latest statement. Loaded from the store on first use, because the service may have restarted.
-    said: Option<BTreeMap<String, Said>>,
+    latest: Option<BTreeMap<String, LatestStatement>>,
     /// Statements to store with the job's next step.
     pub(super) new: Vec<StoredSource>,
 }
 
 /// An agency's latest source statement.
 #[derive(Debug)]
-struct Said {
+struct LatestStatement {
     /// The statement without the dataset card, which may be large.
     source: SignedSource,
     /// Hash of the referenced dataset card, if the card has not arrived.
-    awaits: Option<String>,
+    awaited_card: Option<String>,
     /// Number of statements that the agency has made.
     times: u32,
 }
@@ -43,25 +43,26 @@ struct Said {
 impl Runner {
     /// Records the source statement of an acceptance. If a required statement is missing, turns the acceptance into a
     /// refusal.
-    pub(super) async fn take_source(&mut self, agency: &str, reply: &mut JobReply) {
+    pub(super) async fn record_source(&mut self, agency: &str, reply: &mut JobReply) {
         if reply.answer != JobAnswer::Accepted {
             return;
         }
         let store = self.context.writer.store.clone();
-        if self.sources.said.is_none() {
+        if self.sources.latest.is_none() {
             // If the read fails, a statement is at worst stored twice.
-            self.sources.said = Some(earlier(&store, &self.id).await.unwrap_or_default());
+            self.sources.latest = Some(load_statements(&store, &self.id).await.unwrap_or_default());
         }
         if let Some(source) = &reply.source
-            && let Err(error) = keep(&store, self, agency, source).await
+            && let Err(error) = verify_and_queue(&store, self, agency, source).await
         {
             // The error may quote the agency's text.
             let error = Text::clipped(format!("{error:#}"));
             tracing::warn!(%agency, job = %self.id, %error, "source statement rejected");
         }
-        let is_needed = self.coordinator.manifest().version().is_ok_and(Version::knows_studies);
-        let has_said = self.sources.said.as_ref().is_some_and(|said| said.contains_key(agency));
-        if is_needed && !has_said {
+        let is_needed = self.coordinator.manifest().version().is_ok_and(Version::supports_studies);
+        let has_statement =
+            self.sources.latest.as_ref().is_some_and(|latest| latest.contains_key(agency));
+        if is_needed && !has_statement {
             let text = Text::clipped("it has not signed a source statement");
             reply.answer =
                 JobAnswer::Refused { code: RefusalCode::Unsupported, detail: None, text };
@@ -74,19 +75,22 @@ impl Sources {
     /// the catalogue.
     pub(super) fn add_card(&mut self, agency: &str, card: &str) {
         let hash = card_digest(card.as_bytes()).to_string();
-        let said = self.said.as_mut().and_then(|said| said.get_mut(agency));
-        let Some(said) = said.filter(|said| said.awaits.as_ref() == Some(&hash)) else { return };
-        said.awaits = None;
-        let source = SignedSource { card: Some(card.to_owned()), ..said.source.clone() };
-        self.new.extend(stored(agency, &source).ok());
+        let latest = self.latest.as_mut().and_then(|latest| latest.get_mut(agency));
+        let Some(latest) = latest.filter(|latest| latest.awaited_card.as_ref() == Some(&hash))
+        else {
+            return;
+        };
+        latest.awaited_card = None;
+        let source = SignedSource { card: Some(card.to_owned()), ..latest.source.clone() };
+        self.new.extend(source_row(agency, &source).ok());
     }
 }
 
-async fn keep(
+async fn verify_and_queue(
     store: &Store,
     job: &mut Runner,
     agency: &str,
-    source: &Signed,
+    source: &SignedJson,
 ) -> anyhow::Result<()> {
     let source = SignedSource {
         statement: std::str::from_utf8(&source.text)?.to_owned(),
@@ -96,38 +100,44 @@ async fn keep(
     };
     let statement = source.verify_in(job.coordinator.job())?;
     ensure!(statement.agency == agency, "it is from {}", statement.agency);
-    let said = job.sources.said.get_or_insert_default();
-    let last = said.get(agency);
+    let latest = job.sources.latest.get_or_insert_default();
+    let last = latest.get(agency);
     // Nodes repeat their statement in every session.
     if last.is_some_and(|last| last.source.statement == source.statement) {
         return Ok(());
     }
     let times = last.map_or(0, |last| last.times) + 1;
-    ensure!(times <= MOST, "the agency has already made {MOST} source statements in this job");
+    ensure!(
+        times <= MAX_STATEMENTS,
+        "the agency has already made {MAX_STATEMENTS} source statements in this job"
+    );
     // A card that cannot be read now is looked up again when it is needed.
-    let card = card(store, &statement).await.unwrap_or_default();
-    let awaits = statement.card.filter(|_| card.is_none());
-    let new = stored(agency, &SignedSource { card, ..source.clone() })?;
-    said.insert(agency.to_owned(), Said { source, awaits, times });
+    let card = find_card(store, &statement).await.unwrap_or_default();
+    let awaited_card = statement.card.filter(|_| card.is_none());
+    let new = source_row(agency, &SignedSource { card, ..source.clone() })?;
+    latest.insert(agency.to_owned(), LatestStatement { source, awaited_card, times });
     job.sources.new.push(new);
     Ok(())
 }
 
-fn stored(agency: &str, source: &SignedSource) -> anyhow::Result<StoredSource> {
+fn source_row(agency: &str, source: &SignedSource) -> anyhow::Result<StoredSource> {
     let text = canonical_json(source).context("serialising the source statement")?;
     Ok(StoredSource { agency: agency.to_owned(), text })
 }
 
 /// Loads the statements stored before the service restarted.
-async fn earlier(store: &Store, job: &str) -> anyhow::Result<BTreeMap<String, Said>> {
-    let mut said: BTreeMap<String, Said> = BTreeMap::new();
+async fn load_statements(
+    store: &Store,
+    job: &str,
+) -> anyhow::Result<BTreeMap<String, LatestStatement>> {
+    let mut latest: BTreeMap<String, LatestStatement> = BTreeMap::new();
     for stored in store.sources(job).await? {
-        let mut source = read(&stored)?;
+        let mut source = parse_statement(&stored)?;
         let card = source.card.take();
         let named = serde_json::from_str::<SourceStatement>(&source.statement)?.card;
-        let awaits = named.filter(|_| card.is_none());
-        let times = said.get(&stored.agency).map_or(0, |last| last.times) + 1;
-        said.insert(stored.agency, Said { source, awaits, times });
+        let awaited_card = named.filter(|_| card.is_none());
+        let times = latest.get(&stored.agency).map_or(0, |last| last.times) + 1;
+        latest.insert(stored.agency, LatestStatement { source, awaited_card, times });
     }
-    Ok(said)
+    Ok(latest)
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Mutex, watch};
-use tributary_control_plane::audit::{Act, Actor, SERVICE};
+use tributary_control_plane::audit::{Actor, AuditEvent, SERVICE};
 use tributary_control_plane::jobs::reasons;
 use tributary_files::ScratchFolder;
 use tributary_secagg::Identity;
@@ -17,10 +17,10 @@ use crate::blocking;
 use crate::metrics::Metrics;
 
 /// Delay before a failed write is retried.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Interval between log messages about an unavailable store.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Writes for the hub, or for one job.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ pub(crate) struct Writer {
     /// The writes that wait for the store.
     stalled: Arc<Stalls>,
     /// Queues writers in order. SQLite allows one writer and would make the others sleep and poll.
-    line: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<()>>,
 }
 
 /// The writes that wait for the store.
@@ -54,9 +54,9 @@ impl Stalls {
 }
 
 /// Guard that counts one stalled write until it is dropped.
-struct Stalled<'a>(&'a Stalls);
+struct StallGuard<'a>(&'a Stalls);
 
-impl Drop for Stalled<'_> {
+impl Drop for StallGuard<'_> {
     fn drop(&mut self) {
         if self.0.count.fetch_sub(1, Ordering::Relaxed) == 1 {
             *self.0.refused() = None;
@@ -67,8 +67,8 @@ impl Drop for Stalled<'_> {
 impl Writer {
     pub(crate) fn new(store: Store, identity: Arc<Identity>, metrics: Arc<Metrics>) -> Self {
         let (scratch_folder, stop) = (scratch::folder(&store), watch::channel(false).1);
-        let (stalled, line) = (Arc::default(), Arc::default());
-        Self { store, identity, metrics, scratch_folder, stop, term: None, stalled, line }
+        let (stalled, write_lock) = (Arc::default(), Arc::default());
+        Self { store, identity, metrics, scratch_folder, stop, term: None, stalled, write_lock }
     }
 
     /// Returns a writer whose commits require this ownership term.
@@ -86,7 +86,7 @@ impl Writer {
         commit: Commit<StoredBlob>,
     ) -> Result<(), StoreError> {
         let commit = Commit { term: self.term, ..commit };
-        self.insist(|| self.store.commit_piecewise(job, &commit)).await
+        self.retry_write(|| self.store.commit_piecewise(job, &commit)).await
     }
 
     /// Stores a step without large values if the store takes it now.
@@ -95,9 +95,9 @@ impl Writer {
     }
 
     /// Appends an event to the audit log, retrying temporary errors.
-    pub(crate) async fn note(&self, act: Act) -> Result<(), StoreError> {
+    pub(crate) async fn audit(&self, act: AuditEvent) -> Result<(), StoreError> {
         let actor = Actor::new(self.identity.clone(), SERVICE);
-        self.insist(|| actor.note(&self.store, act.clone())).await
+        self.retry_write(|| actor.log_event(&self.store, act.clone())).await
     }
 
     /// Marks a job as failed, retrying temporary errors.
@@ -106,7 +106,7 @@ impl Writer {
         let state = Some((JobState::Failed, reason.clone()));
         let reason_code = reasons::encode(&EndReason::Other);
         self.commit(id, Commit { state, reason_code, ..Commit::default() }).await?;
-        self.note(Act::JobEnded { job: id.to_owned(), complete: false, reason }).await
+        self.audit(AuditEvent::JobEnded { job: id.to_owned(), complete: false, reason }).await
     }
 
     /// Returns whether any write is waiting for the store.
@@ -119,13 +119,14 @@ impl Writer {
         self.stalled.refused().clone()
     }
 
-    async fn insist<F>(&self, write: impl Fn() -> F) -> Result<(), StoreError>
+    async fn retry_write<F>(&self, write: impl Fn() -> F) -> Result<(), StoreError>
     where
         F: Future<Output = Result<(), StoreError>>,
     {
-        let (mut said, mut stalled) = (None::<Instant>, None);
+        let (mut last_logged, mut stalled) = (None::<Instant>, None);
         loop {
-            let turn = if self.store.is_shared() { None } else { Some(self.line.lock().await) };
+            let turn =
+                if self.store.is_shared() { None } else { Some(self.write_lock.lock().await) };
             let error = match write().await {
                 Err(error) if error.failure_cause().is_temporary() => error,
                 done => return done,
@@ -133,7 +134,7 @@ impl Writer {
             drop(turn);
             stalled.get_or_insert_with(|| {
                 self.stalled.count.fetch_add(1, Ordering::Relaxed);
-                Stalled(&self.stalled)
+                StallGuard(&self.stalled)
             });
             if matches!(error, StoreError::Objects { .. }) {
                 *self.stalled.refused() = Some(error.to_string());
@@ -141,20 +142,20 @@ impl Writer {
             // Idle scratch files may hold the disk space that the write needs.
             blocking(|| self.scratch_folder.close_idle());
             self.metrics.disk(Some(&error.to_string()));
-            if said.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
+            if last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 tracing::error!("{error}. All jobs pause until then, and resume automatically");
-                said = Some(Instant::now());
+                last_logged = Some(Instant::now());
             }
             tokio::select! {
-                () = asked(self.stop.clone()) => return Err(error),
-                () = tokio::time::sleep(AGAIN) => {}
+                () = wait_for_stop(self.stop.clone()) => return Err(error),
+                () = tokio::time::sleep(RETRY_DELAY) => {}
             }
         }
     }
 }
 
 /// Waits until shutdown is requested.
-pub(crate) async fn asked(mut stop: watch::Receiver<bool>) {
+pub(crate) async fn wait_for_stop(mut stop: watch::Receiver<bool>) {
     // An error means that the sender is gone, which is as good as a signal.
     let _ = stop.wait_for(|stop| *stop).await;
 }

@@ -7,27 +7,27 @@
 
 use std::collections::{HashMap, HashSet};
 
-use tributary_coordinator::{Standing, Timeouts};
+use tributary_coordinator::{Timeouts, TurnReadiness};
 
 /// Number of step timeouts after which an unfinished query yields to training.
-const STEPS: u64 = 4;
+const MAX_QUERY_STEPS: u64 = 4;
 
 /// While another query waits, an unresponsive agency gets the step timeout divided by this.
-const PART: u64 = 4;
+const SILENT_AGENCY_DIVISOR: u64 = 4;
 
 /// Returns the maximum time for which queries pause training, apart from finishing a running attempt.
-pub(crate) fn longest(timeouts: Timeouts) -> u64 {
-    timeouts.step.saturating_mul(STEPS)
+pub(crate) fn max_training_pause(timeouts: Timeouts) -> u64 {
+    timeouts.step.saturating_mul(MAX_QUERY_STEPS)
 }
 
 /// A job that is running or ready to start.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Party<'a> {
+pub(crate) struct ScheduledJob<'a> {
     pub(crate) id: &'a str,
     pub(crate) agencies: &'a [String],
     pub(crate) is_question: bool,
     /// The job's state; `None` until it has applied the last decision.
-    pub(crate) standing: Option<Standing>,
+    pub(crate) standing: Option<TurnReadiness>,
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
     /// How long its newest attempt took.
@@ -38,7 +38,7 @@ pub(crate) struct Party<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     /// The job gets the turn.
-    GoOn,
+    Proceed,
     /// The job's turn ends after the running attempt.
     Hold,
     /// The job is ready, but waits for this reason.
@@ -53,7 +53,7 @@ enum Turn {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct TurnState {
     turn: Turn,
     /// When the job gained or lost the turn.
     since: u64,
@@ -66,7 +66,7 @@ struct Place {
 /// The scheduler's state: which jobs have a turn, and since when the others wait.
 #[derive(Debug, Default)]
 pub(crate) struct Turns {
-    places: HashMap<String, Place>,
+    states: HashMap<String, TurnState>,
     changes: u64,
 }
 
@@ -76,20 +76,20 @@ impl Turns {
         &mut self,
         now: u64,
         timeouts: Timeouts,
-        parties: &[Party],
+        parties: &[ScheduledJob],
     ) -> Vec<(String, Step)> {
-        let mut all: Vec<(&Party, Place)> = Vec::new();
+        let mut all: Vec<(&ScheduledJob, TurnState)> = Vec::new();
         for party in parties {
-            let rests = party.standing.is_some_and(|standing| standing != Standing::Running);
-            let known = self.places.get(party.id).copied();
-            let known = known.filter(|place| place.turn != Turn::Ends || !rests);
-            all.push((party, known.unwrap_or_else(|| self.place(Turn::Waits, now))));
+            let rests = party.standing.is_some_and(|standing| standing != TurnReadiness::Running);
+            let known = self.states.get(party.id).copied();
+            let known = known.filter(|state| state.turn != Turn::Ends || !rests);
+            all.push((party, known.unwrap_or_else(|| self.next_state(Turn::Waits, now))));
         }
         // For each agency: the job that has or is next for its turn, and the query whose keys it holds.
         let (mut taken, mut answers) = (HashMap::new(), HashMap::new());
-        for (i, (party, place)) in all.iter().enumerate() {
+        for (i, (party, state)) in all.iter().enumerate() {
             let agencies = || party.agencies.iter().map(move |agency| (agency, i));
-            if place.turn != Turn::Waits {
+            if state.turn != Turn::Waits {
                 taken.extend(agencies());
             }
             if party.is_question && !party.is_offered {
@@ -97,7 +97,7 @@ impl Turns {
             }
         }
         let mut steps = Vec::new();
-        for i in in_line(&all, now, longest(timeouts)) {
+        for i in ready_order(&all, now, max_training_pause(timeouts)) {
             let party = all[i].0;
             let others = |by: &HashMap<&String, usize>| {
                 let others = party.agencies.iter().filter_map(|agency| by.get(agency).copied());
@@ -107,7 +107,7 @@ impl Turns {
                 others
             };
             if let Some(other) = others(&answers).first().filter(|_| party.is_question) {
-                steps.push((party.id.to_owned(), Step::Waits(why(party, all[*other].0))));
+                steps.push((party.id.to_owned(), Step::Waits(wait_reason(party, all[*other].0))));
                 continue;
             }
             let before = others(&taken);
@@ -115,44 +115,46 @@ impl Turns {
             for agency in party.agencies {
                 taken.entry(agency).or_insert(i);
             }
-            for (other, place) in
+            for (other, state) in
                 before.iter().map(|other| (*other, all[*other].1)).collect::<Vec<_>>()
             {
-                let held_for = now.saturating_sub(place.since);
-                if place.turn == Turn::Has && gives_way(all[other].0, party, held_for, timeouts) {
+                let held_for = now.saturating_sub(state.since);
+                if state.turn == Turn::Has && should_yield(all[other].0, party, held_for, timeouts)
+                {
                     all[other].1.turn = Turn::Ends;
                     steps.push((all[other].0.id.to_owned(), Step::Hold));
                 }
             }
             if let Some(other) = before.first() {
-                steps.push((party.id.to_owned(), Step::Waits(why(party, all[*other].0))));
+                steps.push((party.id.to_owned(), Step::Waits(wait_reason(party, all[*other].0))));
                 continue;
             }
-            all[i].1 = self.place(Turn::Has, now);
-            steps.push((party.id.to_owned(), Step::GoOn));
+            all[i].1 = self.next_state(Turn::Has, now);
+            steps.push((party.id.to_owned(), Step::Proceed));
             if party.is_question {
-                pass_over(&mut all, party);
+                mark_overtaken(&mut all, party);
             }
         }
-        self.places = all.into_iter().map(|(party, place)| (party.id.to_owned(), place)).collect();
+        self.states = all.into_iter().map(|(party, state)| (party.id.to_owned(), state)).collect();
         steps
     }
 
-    fn place(&mut self, turn: Turn, since: u64) -> Place {
+    fn next_state(&mut self, turn: Turn, since: u64) -> TurnState {
         self.changes += 1;
-        Place { turn, since, order: self.changes, is_passed_over: false }
+        TurnState { turn, since, order: self.changes, is_passed_over: false }
     }
 }
 
 /// Returns the indices of the ready jobs, in priority order.
-fn in_line(all: &[(&Party, Place)], now: u64, longest: u64) -> Vec<usize> {
-    let rank = |(i, (party, place)): (usize, &(&Party, Place))| {
-        let is_due = place.is_passed_over && now >= place.since + party.last_attempt.min(longest);
+fn ready_order(all: &[(&ScheduledJob, TurnState)], now: u64, max_pause: u64) -> Vec<usize> {
+    let rank = |(i, (party, state)): (usize, &(&ScheduledJob, TurnState))| {
+        let is_due = state.is_passed_over && now >= state.since + party.last_attempt.min(max_pause);
         let rank = match party.is_question {
             true => (1, i as u64),
-            false => (if is_due { 0 } else { 2 }, place.order),
+            false => (if is_due { 0 } else { 2 }, state.order),
         };
-        (place.turn == Turn::Waits && party.standing == Some(Standing::Ready)).then_some((rank, i))
+        (state.turn == Turn::Waits && party.standing == Some(TurnReadiness::Ready))
+            .then_some((rank, i))
     };
     let mut line: Vec<_> = all.iter().enumerate().filter_map(rank).collect();
     line.sort_unstable();
@@ -160,34 +162,36 @@ fn in_line(all: &[(&Party, Place)], now: u64, longest: u64) -> Vec<usize> {
 }
 
 /// Returns whether `job`, which has held the turn for `held_for`, yields it to the job `to`.
-fn gives_way(job: &Party, to: &Party, held_for: u64, timeouts: Timeouts) -> bool {
+fn should_yield(job: &ScheduledJob, to: &ScheduledJob, held_for: u64, timeouts: Timeouts) -> bool {
     let Some(standing) = job.standing else { return false };
     match (job.is_question, standing) {
-        (_, Standing::Away) => true,
+        (_, TurnReadiness::Blocked) => true,
         // Nodes read its table, and would be late for another job's keys.
-        (false, Standing::Asking) if job.is_offered && !to.is_question => {
+        (false, TurnReadiness::AwaitingReplies) if job.is_offered && !to.is_question => {
             held_for >= timeouts.train
         }
-        (false, Standing::Asking) => true,
+        (false, TurnReadiness::AwaitingReplies) => true,
         // Its attempt is about to begin.
-        (false, Standing::Ready) => false,
-        (false, Standing::Running) => {
+        (false, TurnReadiness::Ready) => false,
+        (false, TurnReadiness::Running) => {
             let share = to.last_attempt.saturating_sub(job.last_attempt);
             to.is_question || job.last_attempt == 0 || held_for >= share
         }
-        (true, Standing::Asking) if to.is_question => held_for >= timeouts.step / PART,
-        (true, _) => !to.is_question && held_for >= longest(timeouts),
+        (true, TurnReadiness::AwaitingReplies) if to.is_question => {
+            held_for >= timeouts.step / SILENT_AGENCY_DIVISOR
+        }
+        (true, _) => !to.is_question && held_for >= max_training_pause(timeouts),
     }
 }
 
-fn pass_over(all: &mut [(&Party, Place)], question: &Party) {
+fn mark_overtaken(all: &mut [(&ScheduledJob, TurnState)], question: &ScheduledJob) {
     let asked: HashSet<&String> = question.agencies.iter().collect();
-    for (party, place) in all.iter_mut().filter(|(party, _)| !party.is_question) {
-        place.is_passed_over |= party.agencies.iter().any(|agency| asked.contains(agency));
+    for (party, state) in all.iter_mut().filter(|(party, _)| !party.is_question) {
+        state.is_passed_over |= party.agencies.iter().any(|agency| asked.contains(agency));
     }
 }
 
-fn why(job: &Party, other: &Party) -> String {
+fn wait_reason(job: &ScheduledJob, other: &ScheduledJob) -> String {
     match (job.is_question, other.is_question) {
         (_, false) => format!("it begins after the running attempt of job {}", other.id),
         (false, true) => format!("query {} is answered first", other.id),

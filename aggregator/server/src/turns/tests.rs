@@ -6,7 +6,7 @@ const TIMEOUTS: Timeouts = Timeouts { gather: 1000, step: 1000, train: 1000, rej
 
 /// A job whose attempts all take the same time. A query has one.
 #[derive(Debug, Default)]
-struct Toy {
+struct FakeJob {
     id: String,
     agencies: Vec<String>,
     attempt: u64,
@@ -18,25 +18,25 @@ struct Toy {
 }
 
 /// Agencies are letters; the names of queries begin with `q`.
-fn toy(id: &str, agencies: &str, attempt: u64) -> Toy {
+fn fake_job(id: &str, agencies: &str, attempt: u64) -> FakeJob {
     let agencies = agencies.chars().map(String::from).collect();
-    Toy { id: id.to_owned(), agencies, attempt, ..Toy::default() }
+    FakeJob { id: id.to_owned(), agencies, attempt, ..FakeJob::default() }
 }
 
-impl Toy {
-    fn party(&self) -> Option<Party<'_>> {
+impl FakeJob {
+    fn party(&self) -> Option<ScheduledJob<'_>> {
         let (is_question, runs) = (self.id.starts_with('q'), self.until.is_some());
-        (!is_question || runs || self.began.is_empty()).then(|| Party {
+        (!is_question || runs || self.began.is_empty()).then(|| ScheduledJob {
             id: &self.id,
             agencies: &self.agencies,
             is_question,
-            standing: Some(if runs { Standing::Running } else { Standing::Ready }),
+            standing: Some(if runs { TurnReadiness::Running } else { TurnReadiness::Ready }),
             is_offered: self.began.is_empty(),
             last_attempt: if self.began.len() > usize::from(runs) { self.attempt } else { 0 },
         })
     }
 
-    fn go_on(&mut self, now: u64) {
+    fn proceed(&mut self, now: u64) {
         if self.has_turn && self.until.is_none() && self.party().is_some() {
             self.began.push(now);
             self.until = Some(now + self.attempt);
@@ -45,23 +45,23 @@ impl Toy {
 }
 
 /// Simulates `time` milliseconds, checking that no agency is ever in two attempts.
-fn play(mut toys: Vec<Toy>, time: u64) -> Vec<Vec<u64>> {
+fn simulate(mut toys: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
     let mut turns = Turns::default();
     for now in 0..time {
         for toy in toys.iter_mut().filter(|toy| toy.until == Some(now)) {
             toy.until = None;
-            toy.go_on(now);
+            toy.proceed(now);
         }
         for _ in 0..3 {
-            let parties: Vec<Party> = toys.iter().filter_map(Toy::party).collect();
+            let parties: Vec<ScheduledJob> = toys.iter().filter_map(FakeJob::party).collect();
             for (id, step) in turns.decide(now, TIMEOUTS, &parties) {
                 let toy = toys.iter_mut().find(|toy| toy.id == id).unwrap();
                 match step {
-                    Step::GoOn => toy.has_turn = true,
+                    Step::Proceed => toy.has_turn = true,
                     Step::Hold => toy.has_turn = false,
                     Step::Waits(_) => {}
                 }
-                toy.go_on(now);
+                toy.proceed(now);
             }
         }
         let busy = toys.iter().filter(|toy| toy.until.is_some()).flat_map(|toy| &toy.agencies);
@@ -73,48 +73,57 @@ fn play(mut toys: Vec<Toy>, time: u64) -> Vec<Vec<u64>> {
 
 #[test]
 fn jobs_without_a_common_agency_never_wait_and_others_take_turns() {
-    let began = play(vec![toy("1", "ab", 10), toy("2", "cd", 10), toy("3", "de", 10)], 60);
+    let began = simulate(
+        vec![fake_job("1", "ab", 10), fake_job("2", "cd", 10), fake_job("3", "de", 10)],
+        60,
+    );
     assert_eq!(began, [vec![0, 10, 20, 30, 40, 50], vec![0, 20, 40], vec![10, 30, 50]]);
 }
 
 #[test]
 fn a_job_of_short_rounds_gets_about_as_much_time_as_one_of_long_rounds() {
-    let began = play(vec![toy("long", "ab", 100), toy("short", "bc", 5)], 2000);
+    let began = simulate(vec![fake_job("long", "ab", 100), fake_job("short", "bc", 5)], 2000);
     let (long, short) = (began[0].len() * 100, began[1].len() * 5);
     assert!(long.abs_diff(short) <= 200, "{long} {short}");
 }
 
 #[test]
 fn a_job_that_needs_everybody_is_not_kept_waiting_by_those_that_need_few() {
-    let began = play(vec![toy("1", "a", 7), toy("2", "b", 11), toy("all", "ab", 5)], 200);
+    let began = simulate(
+        vec![fake_job("1", "a", 7), fake_job("2", "b", 11), fake_job("all", "ab", 5)],
+        200,
+    );
     assert!(began[2].len() >= 10, "{began:?}");
 }
 
 #[test]
 fn questions_in_a_row_get_as_long_as_an_attempt_and_one_always_has_its_turn() {
-    let questions = |time| (0..9).map(move |i| toy(&format!("q{i}"), "ab", time));
+    let questions = |time| (0..9).map(move |i| fake_job(&format!("q{i}"), "ab", time));
     let first = |began: &[Vec<u64>]| began.iter().map(|at| at[0]).collect::<Vec<_>>();
-    let began = play(questions(10).chain([toy("job", "ab", 30)]).collect(), 200);
+    let began = simulate(questions(10).chain([fake_job("job", "ab", 30)]).collect(), 200);
     assert_eq!(first(&began[..7]), [0, 40, 50, 60, 100, 110, 120]);
     // Slow queries alongside two jobs with short rounds.
-    let began = play(questions(50).chain([toy("1", "a", 3), toy("2", "a", 3)]).collect(), 200);
+    let began = simulate(
+        questions(50).chain([fake_job("1", "a", 3), fake_job("2", "a", 3)]).collect(),
+        200,
+    );
     assert_eq!(first(&began[..3]), [0, 56, 112]);
 }
 
 #[test]
 fn a_job_that_does_not_get_on_gives_way() {
     for (name, stuck, other, at) in [
-        ("new", Standing::Asking, "q2", 0),
-        ("new", Standing::Asking, "job", TIMEOUTS.train),
-        ("q1", Standing::Away, "job", 0),
-        ("q1", Standing::Away, "q2", 0),
-        ("q1", Standing::Asking, "job", longest(TIMEOUTS)),
-        ("q1", Standing::Asking, "q2", TIMEOUTS.step / PART),
+        ("new", TurnReadiness::AwaitingReplies, "q2", 0),
+        ("new", TurnReadiness::AwaitingReplies, "job", TIMEOUTS.train),
+        ("q1", TurnReadiness::Blocked, "job", 0),
+        ("q1", TurnReadiness::Blocked, "q2", 0),
+        ("q1", TurnReadiness::AwaitingReplies, "job", max_training_pause(TIMEOUTS)),
+        ("q1", TurnReadiness::AwaitingReplies, "q2", TIMEOUTS.step / SILENT_AGENCY_DIVISOR),
     ] {
-        let first = toy(name, "a", 5);
+        let first = fake_job(name, "a", 5);
         let mut turns = Turns::default();
-        let (mut one, two) = (first.party().unwrap(), toy(other, "a", 5));
-        assert_eq!(turns.decide(0, TIMEOUTS, &[one]), [(name.to_owned(), Step::GoOn)]);
+        let (mut one, two) = (first.party().unwrap(), fake_job(other, "a", 5));
+        assert_eq!(turns.decide(0, TIMEOUTS, &[one]), [(name.to_owned(), Step::Proceed)]);
         one.standing = Some(stuck);
         let holds = |now: &u64| {
             let steps = turns.decide(*now, TIMEOUTS, &[one, two.party().unwrap()]);

@@ -9,7 +9,7 @@ pub(crate) fn tidy(value: f64) -> f64 {
 
 /// Writes a count as a whole number with thousands separators.
 pub(crate) fn format_count(count: f64) -> String {
-    tributary_value::number::thousands(count.max(0.0).round() as u64)
+    tributary_value::number::format_thousands(count.max(0.0).round() as u64)
 }
 
 /// Writes a number with this many decimals, and without the sign of a negative zero.

@@ -22,7 +22,7 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
             .chain(widths)
             .chain([format!("{:.2}", total(term) / term.sampling_error)])
     });
-    let table = Table::of_numbers(
+    let table = Table::new_numeric(
         "Expected 95 % intervals",
         ["term", "expected", "without noise", "ratio"],
     )
@@ -41,7 +41,10 @@ pub(super) fn report(model: &Regression, forecast: &Forecast) -> Result<Report> 
     let warning = "Noise will far exceed the sampling error, and terms may be withheld. Use fewer terms or a larger epsilon.";
     Ok(Report {
         sections: vec![
-            Section::new("Expected precision").about(&model.title()).table(table).say(assumptions),
+            Section::new("Expected precision")
+                .with_subject(&model.title())
+                .table(table)
+                .paragraph(assumptions),
         ],
         csv: to_csv(&["term", "half_width", "noise_half_width"], &objects),
         json: into_fields(json!({

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 use tributary_analyses::regression::{Input, MAX_EXACT_TERMS, Quantity, Transformation};
-use tributary_value::matching::truth;
+use tributary_value::matching::parse_bool;
 
 use super::syntax::{Expression, Node};
 use crate::{ColumnKind, Schema, unknown_column};
@@ -136,8 +136,9 @@ pub(super) fn outcome(
     let operation = match column_kind(schema, name)? {
         _ if !quantity.operations.is_empty() => None,
         ColumnKind::Category { values } => {
-            let event =
-                values.iter().max_by_key(|value| (truth(value.as_bytes()) == Some(true), *value));
+            let event = values
+                .iter()
+                .max_by_key(|value| (parse_bool(value.as_bytes()) == Some(true), *value));
             let example = event.map_or("", String::as_str);
             ensure!(
                 values.len() == 2,

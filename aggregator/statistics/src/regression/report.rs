@@ -178,9 +178,9 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         ("weight", model.weight.clone().unwrap_or_default()),
         ("standard errors", errors),
     ];
-    let table = Table::of_numbers("Estimates", ["term", heading, "95 % interval", "p-value"]);
+    let table = Table::new_numeric("Estimates", ["term", heading, "95 % interval", "p-value"]);
     let section = Section::new("Regression")
-        .about(&model.title())
+        .with_subject(&model.title())
         .table(table.rows(terms.iter().map(|term| term.cells(is_ratio))))
         .facts(facts);
 

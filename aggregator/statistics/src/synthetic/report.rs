@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use tributary_analyses::Method as _;
 use tributary_analyses::marginals::{Counts, Marginals};
 use tributary_render::Section;
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
 use super::measurement::Measurement;
 use crate::{Forecast, Outcome, Report};
@@ -73,7 +73,7 @@ impl Written {
         );
         let facts = [
             ("Files", format!("{} for {} agencies", pattern.display(), self.files.len())),
-            ("Rows", thousands(rows)),
+            ("Rows", format_thousands(rows)),
             ("Columns", columns.join(", ")),
             ("Made from", source),
         ];
@@ -98,11 +98,11 @@ impl Written {
         warnings.extend(self.is_shortened.then(|| {
             format!(
                 "The real table is larger than the {} rows that can be written.",
-                thousands(rows)
+                format_thousands(rows)
             )
         }));
         Report {
-            sections: vec![Section::new("Synthetic table").facts(facts).say(NOTICE)],
+            sections: vec![Section::new("Synthetic table").facts(facts).paragraph(NOTICE)],
             json,
             csv,
             figure: None,
@@ -119,14 +119,14 @@ pub(super) fn plan(marginals: &Marginals, forecast: &Forecast) -> Report {
         marginals.typical_noise(&forecast.context, forecast.noise)
     };
     let facts = [
-        ("Declared rows", thousands(forecast.rows)),
+        ("Declared rows", format_thousands(forecast.rows)),
         ("Noise in a count", format!("{noise:.0} rows (standard deviation)")),
     ];
     let section = Section::new("Expected precision")
         .facts(facts)
-        .say("Combinations of values with fewer rows than the noise are not reproduced.");
+        .paragraph("Combinations of values with fewer rows than the noise are not reproduced.");
     Report {
-        sections: vec![section.say(NOTICE)],
+        sections: vec![section.paragraph(NOTICE)],
         json: fields(
             json!({ "columns": marginals.columns(), "declared_rows": forecast.rows, "count_noise": noise }),
         ),
@@ -145,12 +145,12 @@ pub(crate) fn summary(marginals: &Marginals, outcome: &Outcome) -> anyhow::Resul
     let (rows, columns) = (counts.rows.round().max(0.0) as u64, marginals.columns());
     let bins: Vec<usize> = counts.columns.iter().map(|column| column.bins.len()).collect();
     let facts = [
-        ("Rows", format!("about {}", thousands(rows))),
+        ("Rows", format!("about {}", format_thousands(rows))),
         ("Columns", columns.join(", ")),
         ("Tables of counts", counts.tables.len().to_string()),
     ];
     let section = Section::new(marginals.title()).facts(facts);
-    let section = section.say("Repeating the `tributary synthesize` command writes rows from these counts at no further cost.").say(NOTICE);
+    let section = section.paragraph("Repeating the `tributary synthesize` command writes rows from these counts at no further cost.").paragraph(NOTICE);
     let lines =
         columns.iter().zip(&bins).map(|(column, bins)| vec![column.clone(), bins.to_string()]);
     Ok(Report {

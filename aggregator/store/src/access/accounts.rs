@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{Transaction, each, query, query_as, query_scalar};
+use crate::sql::{Transaction, map_rows, query, query_as, query_scalar};
 
 /// A user who has signed in through the identity provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Account {
     /// The user's identifier at the provider.
     pub subject: String,
     /// The display name at the last sign-in.
-    pub shown: String,
+    pub display_name: String,
     /// Time of the last sign-in, in Unix seconds.
     pub signed_in_at: i64,
     /// The email address that the provider had verified then, in lower case; empty without one.
@@ -27,13 +27,13 @@ pub struct Account {
 
 /// The identity provider's claims about a user, and the roles derived from them.
 #[derive(Debug, Clone, Copy)]
-pub struct Vouched<'a> {
+pub struct ProviderClaims<'a> {
     /// The provider.
     pub issuer: &'a str,
     /// The user's identifier at the provider.
     pub subject: &'a str,
     /// The user's display name.
-    pub shown: &'a str,
+    pub display_name: &'a str,
     /// Their verified email address in lower case, or an empty text.
     pub email: &'a str,
     /// Their groups.
@@ -50,7 +50,7 @@ pub struct Vouched<'a> {
 
 /// An account's status after a sign-in.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct AccountStatus {
     /// Their name.
     pub name: String,
     /// Whether an operator has revoked them, in whichever role.
@@ -62,28 +62,28 @@ pub struct Standing {
 impl Store {
     /// Updates an account from the provider's claims. Returns `None` and stores nothing for a new user who is not
     /// admitted.
-    pub async fn vouch(
+    pub async fn record_sign_in(
         &self,
-        said: &Vouched<'_>,
+        claims: &ProviderClaims<'_>,
         now: i64,
-    ) -> Result<Option<Standing>, StoreError> {
+    ) -> Result<Option<AccountStatus>, StoreError> {
         let mut tx = self.pool.begin().await?;
-        let Some(name) = account(&mut tx, said, now).await? else { return Ok(None) };
+        let Some(name) = upsert_account(&mut tx, claims, now).await? else { return Ok(None) };
         let update = "UPDATE account SET email = $1 WHERE name = $2";
-        query(update).bind(said.email).bind(&name).execute(&mut tx).await?;
-        if let Some(roles) = said.group_roles {
-            replace_groups(&mut tx, &name, said.groups, roles).await?;
+        query(update).bind(claims.email).bind(&name).execute(&mut tx).await?;
+        if let Some(roles) = claims.group_roles {
+            replace_groups(&mut tx, &name, claims.groups, roles).await?;
         }
         let is_revoked =
             members(&mut tx, &name).await?.iter().any(|(_, revoked_at)| revoked_at.is_some());
-        let ended = end_other_roles(&mut tx, &name, said.roles, now).await?;
-        if let Some(role) = said.enters_as.filter(|_| !is_revoked) {
+        let ended = end_other_roles(&mut tx, &name, claims.roles, now).await?;
+        if let Some(role) = claims.enters_as.filter(|_| !is_revoked) {
             let insert =
                 "INSERT INTO person (member, enrolled_at) VALUES ($1, $2) ON CONFLICT DO NOTHING";
             query(insert).bind(format!("{role}/{name}")).bind(now).execute(&mut tx).await?;
         }
         tx.commit().await?;
-        Ok(Some(Standing { name, is_revoked, ended }))
+        Ok(Some(AccountStatus { name, is_revoked, ended }))
     }
 
     /// Stores the roles that an account's groups give, if none are stored: earlier releases kept only the groups.
@@ -145,7 +145,7 @@ impl Store {
         let select =
             "SELECT name, issuer, subject, shown, signed_in_at, email, group_roles FROM account
              ORDER BY name";
-        each(&query(select).fetch_all(&self.pool).await?, account_from_row)
+        map_rows(&query(select).fetch_all(&self.pool).await?, account_from_row)
     }
 
     /// The account of a member, as in `researcher/ada-3f9c2a71`. `None` for agencies, and for people with tokens or links.
@@ -154,7 +154,7 @@ impl Store {
             "SELECT name, issuer, subject, shown, signed_in_at, email, group_roles FROM account
              WHERE name = $1";
         let rows = query(select).bind(name_of(member)).fetch_all(&self.pool).await?;
-        Ok(each(&rows, account_from_row)?.pop())
+        Ok(map_rows(&rows, account_from_row)?.pop())
     }
 
     /// The same person in all roles that they have used and that are not revoked. None for a member without an account.
@@ -168,7 +168,7 @@ impl Store {
     }
 
     /// Readmits a revoked account and returns whether it was revoked. Earlier credentials stay invalid.
-    pub async fn admit(&self, member: &str, now: i64) -> Result<bool, StoreError> {
+    pub async fn readmit_account(&self, member: &str, now: i64) -> Result<bool, StoreError> {
         if !self.has_account(member).await? {
             return Ok(false);
         }
@@ -187,7 +187,7 @@ impl Store {
 
 impl From<StoreError> for tributary_daemon::sign_in::Refusal {
     fn from(error: StoreError) -> Self {
-        Self::Here(error.to_string())
+        Self::Internal(error.to_string())
     }
 }
 
@@ -202,20 +202,20 @@ fn in_any_role(name: &str) -> String {
 }
 
 /// Updates a user's account, or creates one if the user is admitted, and returns its name.
-async fn account(
+async fn upsert_account(
     tx: &mut Transaction,
-    said: &Vouched<'_>,
+    claims: &ProviderClaims<'_>,
     now: i64,
 ) -> Result<Option<String>, StoreError> {
     let update = "UPDATE account SET shown = $1, signed_in_at = $2
          WHERE issuer = $3 AND subject = $4 RETURNING name";
-    let update = query_scalar(update).bind(said.shown).bind(now);
+    let update = query_scalar(update).bind(claims.display_name).bind(now);
     let known: Option<String> =
-        update.bind(said.issuer).bind(said.subject).fetch_optional(&mut *tx).await?;
-    if known.is_some() || said.enters_as.is_none() {
+        update.bind(claims.issuer).bind(claims.subject).fetch_optional(&mut *tx).await?;
+    if known.is_some() || claims.enters_as.is_none() {
         return Ok(known);
     }
-    for name in said.names {
+    for name in claims.names {
         let holders = "SELECT name FROM account WHERE name = $1
              UNION ALL SELECT member FROM person WHERE member LIKE $2
              UNION ALL SELECT agency FROM token WHERE agency LIKE $2";
@@ -224,8 +224,8 @@ async fn account(
             let insert = "INSERT INTO account
                  (name, issuer, subject, shown, signed_in_at, wrong_codes, wrong_since)
                  VALUES ($1, $2, $3, $4, $5, 0, 0)";
-            let insert = query(insert).bind(name).bind(said.issuer).bind(said.subject);
-            insert.bind(said.shown).bind(now).execute(&mut *tx).await?;
+            let insert = query(insert).bind(name).bind(claims.issuer).bind(claims.subject);
+            insert.bind(claims.display_name).bind(now).execute(&mut *tx).await?;
             return Ok(Some(name.clone()));
         }
     }
@@ -235,9 +235,9 @@ async fn account(
 fn account_from_row(
     row: (String, String, String, String, i64, String, String),
 ) -> Result<Account, StoreError> {
-    let (name, issuer, subject, shown, signed_in_at, email, roles) = row;
+    let (name, issuer, subject, display_name, signed_in_at, email, roles) = row;
     let group_roles = roles.split_whitespace().map(str::to_owned).collect();
-    Ok(Account { name, issuer, subject, shown, signed_in_at, email, group_roles })
+    Ok(Account { name, issuer, subject, display_name, signed_in_at, email, group_roles })
 }
 
 async fn replace_groups(

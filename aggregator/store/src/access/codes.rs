@@ -9,11 +9,11 @@ use crate::access::identity;
 use crate::model::{CertificateRefusal, NewCertificate, StoreError};
 use crate::sql::{Transaction, query, query_as, query_scalar};
 
-/// Wrong codes that one person may type within [`WRONG_SECONDS`].
-pub const MAX_WRONG: i64 = 5;
+/// Wrong codes that one person may type within [`WRONG_CODE_WINDOW_SECONDS`].
+pub const MAX_WRONG_CODES: i64 = 5;
 
 /// How long wrong codes count, from the first.
-pub const WRONG_SECONDS: i64 = 600;
+pub const WRONG_CODE_WINDOW_SECONDS: i64 = 600;
 
 /// A command that waits for its code to be approved.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct WaitingCommand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CodeUse {
     /// Shows the command that the code belongs to.
-    Look,
+    Inspect,
     /// Lets the command have a certificate in their name.
     Allow {
         /// The certificate's expiry time, in Unix seconds.
@@ -86,15 +86,15 @@ impl Store {
         &self,
         code_hash: &[u8; 32],
         member: &str,
-        what: CodeUse,
+        action: CodeUse,
         now: i64,
     ) -> Result<Result<WaitingCommand, CodeRefusal>, StoreError> {
         let mut tx = self.pool.begin().await?;
-        if !count_try(&mut tx, name_of(member), now).await? {
+        if !count_attempt(&mut tx, name_of(member), now).await? {
             return Ok(Err(CodeRefusal::TooMany));
         }
-        let (state, ends_at) = match what {
-            CodeUse::Look => ("waiting", 0),
+        let (state, ends_at) = match action {
+            CodeUse::Inspect => ("waiting", 0),
             CodeUse::Allow { ends_at } => ("allowed", ends_at),
             CodeUse::Deny => ("denied", 0),
         };
@@ -145,7 +145,7 @@ impl Store {
     }
 
     /// Returns the certificate expiry (Unix seconds) that a code's token allows, or `None` for any other token.
-    pub async fn code_token_allows(
+    pub async fn code_certificate_expiry(
         &self,
         token_hash: &[u8; 32],
         now: i64,
@@ -180,12 +180,17 @@ impl Store {
 
 /// Counts an attempt as wrong before checking it, so that concurrent attempts cannot exceed the limit. Returns `false`
 /// at the limit.
-async fn count_try(tx: &mut Transaction, name: &str, now: i64) -> Result<bool, StoreError> {
+async fn count_attempt(tx: &mut Transaction, name: &str, now: i64) -> Result<bool, StoreError> {
     let anew = "UPDATE account SET wrong_codes = 0, wrong_since = $1
          WHERE name = $2 AND (wrong_codes = 0 OR wrong_since <= $3)";
-    query(anew).bind(now).bind(name).bind(now - WRONG_SECONDS).execute(&mut *tx).await?;
+    query(anew)
+        .bind(now)
+        .bind(name)
+        .bind(now - WRONG_CODE_WINDOW_SECONDS)
+        .execute(&mut *tx)
+        .await?;
     let count =
         "UPDATE account SET wrong_codes = wrong_codes + 1 WHERE name = $1 AND wrong_codes < $2";
-    let done = query(count).bind(name).bind(MAX_WRONG).execute(&mut *tx).await?;
+    let done = query(count).bind(name).bind(MAX_WRONG_CODES).execute(&mut *tx).await?;
     Ok(done.rows_affected() == 1)
 }

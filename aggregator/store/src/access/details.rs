@@ -5,7 +5,7 @@
 use super::accounts::name_of;
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{each, query, query_scalar};
+use crate::sql::{map_rows, query, query_scalar};
 
 /// The `source` of what an operator has entered. It is stored: never reword it.
 pub const OPERATOR: &str = "operator";
@@ -53,7 +53,7 @@ impl Store {
         let select = "SELECT subject, source, full_name, organisation, email FROM person_details
              WHERE subject = $1 OR subject = $2 ORDER BY source";
         let rows = query(select).bind(member).bind(name_of(member)).fetch_all(&self.pool).await?;
-        let mut details = each(&rows, from_row)?;
+        let mut details = map_rows(&rows, from_row)?;
         details.retain(|details| details.describes(member));
         Ok(details)
     }
@@ -62,7 +62,7 @@ impl Store {
     pub async fn all_details(&self) -> Result<Vec<PersonDetails>, StoreError> {
         let select = "SELECT subject, source, full_name, organisation, email FROM person_details
              ORDER BY source, subject";
-        each(&query(select).fetch_all(&self.pool).await?, from_row)
+        map_rows(&query(select).fetch_all(&self.pool).await?, from_row)
     }
 
     /// Returns a job's submitter; `None` if there is no such job.

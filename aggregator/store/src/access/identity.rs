@@ -4,10 +4,10 @@
 
 use crate::Store;
 use crate::model::{
-    Certificate, CertificateRefusal, MAX_VALID, NewCertificate, Person, RevokedIdentities,
-    StoreError, TrustedAuthorities,
+    Certificate, CertificateRefusal, MAX_VALID_CERTIFICATES, NewCertificate, Person,
+    RevokedIdentities, StoreError, TrustedAuthorities,
 };
-use crate::sql::{Query, Row, Transaction, array, each, query, query_as, query_scalar};
+use crate::sql::{Query, Row, Transaction, array, map_rows, query, query_as, query_scalar};
 
 const INSERT: &str = "INSERT INTO certificate
      (key, serial, member, issuer, renewed_from, issued_at, ends_at) VALUES ($1, $2, $3, $4, $5, $6, $7)
@@ -15,7 +15,11 @@ const INSERT: &str = "INSERT INTO certificate
 
 impl Store {
     /// Stores a certificate from an agency's own authority when it is first presented.
-    pub async fn seen(&self, certificate: &NewCertificate, now: i64) -> Result<(), StoreError> {
+    pub async fn put_foreign_certificate(
+        &self,
+        certificate: &NewCertificate,
+        now: i64,
+    ) -> Result<(), StoreError> {
         insert(certificate, now).execute(&self.pool).await?;
         Ok(())
     }
@@ -26,7 +30,7 @@ impl Store {
             .bind(key)
             .fetch_optional(&self.pool)
             .await?;
-        row.as_ref().map(certificate_of_row).transpose()
+        row.as_ref().map(certificate_from_row).transpose()
     }
 
     /// All certificates, newest first.
@@ -34,11 +38,11 @@ impl Store {
         let rows = query("SELECT * FROM certificate ORDER BY issued_at DESC, ends_at DESC, serial")
             .fetch_all(&self.pool)
             .await?;
-        rows.iter().map(certificate_of_row).collect()
+        rows.iter().map(certificate_from_row).collect()
     }
 
     /// Stores the authorities that a member reports trusting.
-    pub async fn trusts(
+    pub async fn put_trusted_authorities(
         &self,
         member: &str,
         authorities: &str,
@@ -58,11 +62,11 @@ impl Store {
     }
 
     /// Returns each member's last reported trusted authorities.
-    pub async fn trusting(&self) -> Result<Vec<TrustedAuthorities>, StoreError> {
+    pub async fn trusted_authorities(&self) -> Result<Vec<TrustedAuthorities>, StoreError> {
         let rows = query("SELECT member, authorities, said_at FROM trusting ORDER BY member")
             .fetch_all(&self.pool)
             .await?;
-        each(&rows, |(member, authorities, said_at)| {
+        map_rows(&rows, |(member, authorities, said_at)| {
             Ok(TrustedAuthorities { member, authorities, said_at })
         })
     }
@@ -72,13 +76,13 @@ impl Store {
         let rows = query("SELECT member, enrolled_at, revoked_at FROM person ORDER BY member")
             .fetch_all(&self.pool)
             .await?;
-        each(&rows, |(member, enrolled_at, revoked_at)| {
+        map_rows(&rows, |(member, enrolled_at, revoked_at)| {
             Ok(Person { member, enrolled_at, revoked_at })
         })
     }
 
     /// Returns the revocations in force at `now`.
-    pub async fn refused(&self, now: i64) -> Result<RevokedIdentities, StoreError> {
+    pub async fn revoked_identities(&self, now: i64) -> Result<RevokedIdentities, StoreError> {
         let mut tx = self.pool.begin_reading().await?;
         let mut refused = RevokedIdentities::default();
         let members = "SELECT name, enrolled_at, revoked_at FROM agency
@@ -93,7 +97,7 @@ impl Store {
                 .bind(now)
                 .fetch_all(&mut tx)
                 .await?;
-        refused.keys = each(&keys, |(key,)| array(key, "certificate.key"))?;
+        refused.keys = map_rows(&keys, |(key,)| array(key, "certificate.key"))?;
         refused.signed_out = query_as(
             "SELECT person.member, max(certificate.revoked_at) FROM person
                  JOIN certificate ON certificate.member = person.member
@@ -139,7 +143,7 @@ pub(crate) async fn renew(
     .bind(now)
     .fetch_one(&mut *tx)
     .await?;
-    if valid >= MAX_VALID {
+    if valid >= MAX_VALID_CERTIFICATES {
         return Ok(Err(CertificateRefusal::TooMany));
     }
     if insert(certificate, now).execute(&mut *tx).await?.rows_affected() == 0 {
@@ -160,7 +164,7 @@ pub(crate) fn insert(certificate: &NewCertificate, now: i64) -> Query {
         .bind(certificate.ends_at)
 }
 
-fn certificate_of_row(row: &Row) -> Result<Certificate, StoreError> {
+fn certificate_from_row(row: &Row) -> Result<Certificate, StoreError> {
     Ok(Certificate {
         certificate: NewCertificate {
             member: row.try_get("member")?,

@@ -9,7 +9,7 @@ use crate::sql::{query, query_as};
 impl Store {
     /// Registers a user without a certificate, so that they can be revoked, or readmits a revoked one. Active users are
     /// unchanged.
-    pub async fn let_in(&self, member: &str, now: i64) -> Result<(), StoreError> {
+    pub async fn admit_person(&self, member: &str, now: i64) -> Result<(), StoreError> {
         let insert = "INSERT INTO person (member, enrolled_at) VALUES ($1, $2)
              ON CONFLICT (member) DO UPDATE SET enrolled_at = excluded.enrolled_at, revoked_at = NULL
                  WHERE person.revoked_at IS NOT NULL";

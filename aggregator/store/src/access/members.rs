@@ -1,10 +1,10 @@
 //! The member lifecycle: tokens, enrolment, renewal and revocation, each under the write lock.
 
 use crate::Store;
-use crate::access::former::{self, Left};
 use crate::access::identity;
+use crate::access::revoked_members::{self, OrphanedWork};
 use crate::model::{Agency, CertificateRefusal, NewCertificate, StoreError, TokenRefusal};
-use crate::sql::{Transaction, array, each, query, query_as};
+use crate::sql::{Transaction, array, map_rows, query, query_as};
 
 impl Store {
     /// Stores a one-time token for a member by the hash of its secret.
@@ -26,7 +26,7 @@ impl Store {
     /// Members that have an unused token, by name, each with the latest expiry in Unix seconds. Expired tokens are included.
     pub async fn open_invitations(&self) -> Result<Vec<(String, i64)>, StoreError> {
         let select = "SELECT agency, max(expires_at) FROM token WHERE used_at IS NULL GROUP BY agency ORDER BY agency";
-        each(&query(select).fetch_all(&self.pool).await?, |(member, expires_at)| {
+        map_rows(&query(select).fetch_all(&self.pool).await?, |(member, expires_at)| {
             Ok((member, expires_at))
         })
     }
@@ -106,7 +106,7 @@ impl Store {
     }
 
     /// Stores a renewed certificate before it is returned to the member.
-    pub async fn renewed(
+    pub async fn put_renewed_certificate(
         &self,
         certificate: &NewCertificate,
         now: i64,
@@ -125,21 +125,21 @@ impl Store {
             query("SELECT name, signing_key, enrolled_at, revoked_at FROM agency ORDER BY name")
                 .fetch_all(&self.pool)
                 .await?;
-        each(&rows, |(name, key, enrolled_at, revoked_at)| {
+        map_rows(&rows, |(name, key, enrolled_at, revoked_at)| {
             let signing_key = array(key, "agency.signing_key")?;
             Ok(Agency { name, signing_key, enrolled_at, revoked_at })
         })
     }
 
     /// Revokes a member with all certificates and unused tokens. Returns `None` if neither the member nor such a token
-    /// exists. A user's submissions lose their owner: see [`crate::access::former`]. Unfinished jobs end only if
-    /// `end_jobs` gives a reason.
+    /// exists. A user's submissions lose their owner: see [`crate::access::revoked_members`]. Unfinished jobs end only
+    /// if `end_jobs` gives a reason.
     pub async fn revoke(
         &self,
         member: &str,
         end_jobs: Option<(&str, &str)>,
         now: i64,
-    ) -> Result<Option<Left>, StoreError> {
+    ) -> Result<Option<OrphanedWork>, StoreError> {
         let mut tx = self.pool.begin().await?;
         let mut found = 0;
         for statement in [
@@ -156,7 +156,7 @@ impl Store {
             .execute(&mut tx)
             .await?;
         found += void.rows_affected();
-        let left = former::leave(&mut tx, member, end_jobs, now).await?;
+        let left = revoked_members::detach_member(&mut tx, member, end_jobs, now).await?;
         tx.commit().await?;
         Ok((found > 0).then_some(left))
     }

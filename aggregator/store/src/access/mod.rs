@@ -3,10 +3,10 @@
 pub mod accounts;
 pub mod codes;
 pub mod details;
-pub mod former;
 pub(crate) mod identity;
 pub mod links;
 pub(crate) mod members;
+pub mod revoked_members;
 pub mod sessions;
 #[cfg(test)]
 pub(crate) mod sign_in_tests;

@@ -19,7 +19,7 @@ pub struct StoredSession {
     /// Expiry time, in Unix seconds.
     pub ends_at: i64,
     /// Whether it began at the organisation's provider, and not by a link.
-    pub is_vouched: bool,
+    pub is_single_sign_on: bool,
 }
 
 impl Store {
@@ -39,7 +39,7 @@ impl Store {
              VALUES ($1, $2, $3, $4, $5)";
         let insert = query(insert).bind(secret_hash).bind(&session.member);
         let insert = insert.bind(session.since).bind(session.ends_at);
-        insert.bind(session.is_vouched).execute(&mut tx).await?;
+        insert.bind(session.is_single_sign_on).execute(&mut tx).await?;
         tx.commit().await
     }
 
@@ -53,11 +53,11 @@ impl Store {
              WHERE secret = $1 AND ends_at > $2";
         let select = query_as(select).bind(secret_hash).bind(now);
         let found = select.fetch_optional(&self.pool).await?;
-        Ok(found.map(|(member, since, ends_at, is_vouched)| StoredSession {
+        Ok(found.map(|(member, since, ends_at, is_single_sign_on)| StoredSession {
             member,
             since,
             ends_at,
-            is_vouched,
+            is_single_sign_on,
         }))
     }
 

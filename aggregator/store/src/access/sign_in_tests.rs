@@ -1,8 +1,8 @@
 //! Accounts, sessions and codes, with the time passed in.
 
-use crate::access::accounts::{Standing, Vouched};
+use crate::access::accounts::{AccountStatus, ProviderClaims};
 use crate::access::codes::{
-    CodeAnswer, CodeRefusal, CodeUse, MAX_WRONG, WRONG_SECONDS, WaitingCommand,
+    CodeAnswer, CodeRefusal, CodeUse, MAX_WRONG_CODES, WRONG_CODE_WINDOW_SECONDS, WaitingCommand,
 };
 use crate::access::sessions::{MAX_SESSIONS, StoredSession};
 use crate::testing::on_both;
@@ -11,13 +11,18 @@ use crate::{CertificateRefusal, NewCertificate, Store};
 const ADA: &str = "researcher/ada-1";
 
 /// Signs a user in with the first of `roles`. Each role comes from a group of the same name.
-async fn vouch(store: &Store, who: (&str, &str), roles: &[&str], now: i64) -> Option<Standing> {
+async fn vouch(
+    store: &Store,
+    who: (&str, &str),
+    roles: &[&str],
+    now: i64,
+) -> Option<AccountStatus> {
     let groups: Vec<String> = roles.iter().map(|role| format!("fl-{role}")).collect();
     let names = ["ada-1", "ada-2", "ada-3", "ada-4"].map(str::to_owned);
-    let said = Vouched {
+    let said = ProviderClaims {
         issuer: who.0,
         subject: who.1,
-        shown: "Ada",
+        display_name: "Ada",
         email: "",
         groups: &groups,
         group_roles: Some(roles),
@@ -25,15 +30,15 @@ async fn vouch(store: &Store, who: (&str, &str), roles: &[&str], now: i64) -> Op
         enters_as: roles.first().copied(),
         names: &names,
     };
-    store.vouch(&said, now).await.unwrap()
+    store.record_sign_in(&said, now).await.unwrap()
 }
 
-async fn ada(store: &Store, roles: &[&str], now: i64) -> Standing {
+async fn ada(store: &Store, roles: &[&str], now: i64) -> AccountStatus {
     vouch(store, ("here", "1"), roles, now).await.unwrap()
 }
 
 fn session(member: &str, since: i64) -> StoredSession {
-    StoredSession { member: member.into(), since, ends_at: since + 1000, is_vouched: true }
+    StoredSession { member: member.into(), since, ends_at: since + 1000, is_single_sign_on: true }
 }
 
 fn certificate(key: u8) -> NewCertificate {
@@ -59,7 +64,7 @@ async fn fetched(store: &Store, n: u8) {
 #[tokio::test]
 async fn an_account_is_issuer_and_subject_and_gets_a_name_that_nobody_had() {
     on_both(async |store| {
-        store.let_in("auditor/ada-1", 1).await.unwrap();
+        store.admit_person("auditor/ada-1", 1).await.unwrap();
         store.put_token(&[1; 32], "operator/ada-2", 100).await.unwrap();
         assert_eq!(
             vouch(&store, ("here", "1"), &[], 5).await,
@@ -93,9 +98,9 @@ async fn access_ends_with_a_role_that_the_provider_gives_no_more() {
         assert!(ada(&store, &["auditor", "researcher"], 13).await.ended.is_empty());
         assert_eq!(store.certified_until(ADA).await.unwrap(), Some(5000));
         assert_eq!(ada(&store, &["auditor"], 14).await.ended, [ADA]);
-        assert_eq!(store.refused(15).await.unwrap().keys, [[1; 32]]);
+        assert_eq!(store.revoked_identities(15).await.unwrap().keys, [[1; 32]]);
         assert_eq!(store.session(&[1; 32], 15).await.unwrap(), None);
-        assert_eq!(store.code_token_allows(&[2; 32], 15).await.unwrap(), None);
+        assert_eq!(store.code_certificate_expiry(&[2; 32], 15).await.unwrap(), None);
         assert_eq!(store.groups_of(ADA).await.unwrap(), ["fl-auditor"]);
         assert!(ada(&store, &["auditor"], 16).await.ended.is_empty(), "it is said once");
     })
@@ -107,14 +112,14 @@ async fn whoever_is_revoked_in_one_role_gets_no_other_until_admitted() {
     on_both(async |store| {
         ada(&store, &["researcher"], 5).await;
         fetched(&store, 1).await;
-        assert!(!store.admit(ADA, 12).await.unwrap());
+        assert!(!store.readmit_account(ADA, 12).await.unwrap());
         store.revoke(ADA, None, 12).await.unwrap().unwrap();
         let refused = store.enrol_by_code(&[1; 32], &certificate(1), 13).await.unwrap();
         assert_eq!(refused, Err(CertificateRefusal::NotEnrolled));
         assert!(ada(&store, &["operator", "researcher"], 13).await.is_revoked);
         assert!(store.roles_in_use(ADA).await.unwrap().is_empty());
-        assert!(store.admit(ADA, 14).await.unwrap());
-        assert_eq!(store.code_token_allows(&[1; 32], 15).await.unwrap(), None, "from before");
+        assert!(store.readmit_account(ADA, 14).await.unwrap());
+        assert_eq!(store.code_certificate_expiry(&[1; 32], 15).await.unwrap(), None, "from before");
         assert!(!ada(&store, &["operator", "researcher"], 15).await.is_revoked);
         assert_eq!(store.roles_in_use(ADA).await.unwrap(), ["operator/ada-1", ADA]);
     })
@@ -133,7 +138,7 @@ async fn a_code_and_its_token_work_once_and_for_a_while() {
         let allow = CodeUse::Allow { ends_at: 5000 };
         assert_eq!(typed(allow, 600).await, Err(CodeRefusal::Unknown));
         assert_eq!(store.code_answer(secret, 600).await.unwrap(), CodeAnswer::Over);
-        assert_eq!(typed(CodeUse::Look, 11).await, Ok(command.clone()));
+        assert_eq!(typed(CodeUse::Inspect, 11).await, Ok(command.clone()));
         assert_eq!(store.code_answer(secret, 11).await.unwrap(), CodeAnswer::Waiting);
         assert!(!store.put_code_token(secret, token, 100).await.unwrap(), "looking allows nothing");
         assert_eq!(typed(allow, 12).await, Ok(command));
@@ -142,7 +147,7 @@ async fn a_code_and_its_token_work_once_and_for_a_while() {
         assert!(store.put_code_token(secret, token, 100).await.unwrap());
         assert!(!store.put_code_token(secret, &[4; 32], 100).await.unwrap());
         assert_eq!(store.code_answer(secret, 14).await.unwrap(), CodeAnswer::Over);
-        assert_eq!(store.code_token_allows(token, 99).await.unwrap(), Some(5000));
+        assert_eq!(store.code_certificate_expiry(token, 99).await.unwrap(), Some(5000));
         let enrol =
             async |key, now| store.enrol_by_code(token, &certificate(key), now).await.unwrap();
         assert!(enrol(1, 100).await.is_err() && enrol(1, 99).await.is_ok());
@@ -150,7 +155,7 @@ async fn a_code_and_its_token_work_once_and_for_a_while() {
         // Signing in from a second machine leaves the first one's certificate valid.
         fetched(&store, 7).await;
         store.enrol_by_code(&[7; 32], &certificate(7), 20).await.unwrap().unwrap();
-        let refused = store.refused(21).await.unwrap();
+        let refused = store.revoked_identities(21).await.unwrap();
         assert!(
             refused.keys.is_empty() && refused.enrolled == [(ADA.to_owned(), 5)],
             "{refused:?}"
@@ -166,14 +171,17 @@ async fn wrong_codes_count_against_a_person_in_all_roles() {
         let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
         assert!(store.put_code(&[1; 32], &[1; 32], &command, 5000).await.unwrap());
         let look = async |code: u8, member: &str, now| {
-            store.use_code(&[code; 32], member, CodeUse::Look, now).await.unwrap()
+            store.use_code(&[code; 32], member, CodeUse::Inspect, now).await.unwrap()
         };
-        for _ in 0..MAX_WRONG {
+        for _ in 0..MAX_WRONG_CODES {
             assert!(look(1, ADA, 20).await.is_ok(), "a right one neither counts nor forgives");
             assert_eq!(look(2, ADA, 20).await, Err(CodeRefusal::Unknown));
         }
-        assert_eq!(look(1, "auditor/ada-1", 19 + WRONG_SECONDS).await, Err(CodeRefusal::TooMany));
-        assert!(look(1, ADA, 20 + WRONG_SECONDS).await.is_ok());
+        assert_eq!(
+            look(1, "auditor/ada-1", 19 + WRONG_CODE_WINDOW_SECONDS).await,
+            Err(CodeRefusal::TooMany)
+        );
+        assert!(look(1, ADA, 20 + WRONG_CODE_WINDOW_SECONDS).await.is_ok());
         assert!(look(1, "researcher/joe", 20).await.is_err(), "he has no account");
     })
     .await;

@@ -1,6 +1,6 @@
 //! The conformance suite that the store must pass on SQLite and PostgreSQL.
 
-mod former;
+mod revoked_members;
 mod statements;
 
 use crate::catalogue::{Offer, SignedCard};
@@ -22,7 +22,7 @@ async fn both_databases_pass_the_conformance_suite() {
 /// Runs the suite with large values split into one-byte pieces.
 #[tokio::test]
 async fn values_in_pieces_pass_the_conformance_suite() {
-    on_both(async |store| suite(&Store { piece: 1, ..store }).await).await;
+    on_both(async |store| suite(&Store { piece_size: 1, ..store }).await).await;
 }
 
 /// Runs the whole suite against an empty store.
@@ -38,7 +38,7 @@ pub(crate) async fn suite(store: &Store) {
     studies_keep_the_newest_answer_of_each_agency(store).await;
     origins_are_kept_in_order_and_links_are_used_up(store).await;
     the_first_waiver_of_a_job_counts(store).await;
-    former::nobody_takes_over_what_others_have_left(store).await;
+    revoked_members::nobody_takes_over_what_others_have_left(store).await;
 }
 
 /// A certificate of this member with this key, until second 1000.
@@ -84,16 +84,20 @@ async fn tokens_enrol_once(store: &Store) {
     enrol(3, 6, &certificate("nih", 0x12, None), 70).await.unwrap();
     let agencies = store.agencies().await.unwrap();
     assert_eq!((agencies[1].signing_key, agencies[1].revoked_at), ([6; 32], None));
-    let refused = store.refused(70).await.unwrap();
+    let refused = store.revoked_identities(70).await.unwrap();
     assert_eq!((refused.members, refused.keys), (vec![], vec![[0x11; 32]]));
     assert!(refused.enrolled.contains(&("nih".to_owned(), 70)));
-    assert_eq!(store.refused(1001).await.unwrap().keys, Vec::<[u8; 32]>::new(), "it has ended");
+    assert_eq!(
+        store.revoked_identities(1001).await.unwrap().keys,
+        Vec::<[u8; 32]>::new(),
+        "it has ended"
+    );
 }
 
 #[allow(clippy::unwrap_used)]
 async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Store) {
     let renewed = async |member: &str, key: u8, from: u8| {
-        store.renewed(&certificate(member, key, Some(from)), 80).await.unwrap()
+        store.put_renewed_certificate(&certificate(member, key, Some(from)), 80).await.unwrap()
     };
     // Certificates 22 and 23 are renewed from 21, and 24 from 22.
     for (key, from) in [(0x22, 0x21), (0x23, 0x21), (0x24, 0x22)] {
@@ -103,7 +107,7 @@ async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Sto
     assert_eq!(renewed("doe", 0x31, 0x30).await, Err(CertificateRefusal::NotEnrolled));
     assert_eq!(store.revoke_certificate("99", 90).await.unwrap(), 0);
     assert_eq!(store.revoke_certificate("22", 90).await.unwrap(), 2);
-    let mut keys = store.refused(90).await.unwrap().keys;
+    let mut keys = store.revoked_identities(90).await.unwrap().keys;
     keys.sort_unstable();
     assert_eq!(keys, [[0x11; 32], [0x22; 32], [0x24; 32]]);
     assert_eq!(renewed("nasa", 0x25, 0x24).await, Err(CertificateRefusal::Revoked));
@@ -121,8 +125,8 @@ async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Sto
     assert_eq!(of(0x24).certificate, certificate("nasa", 0x24, Some(0x22)));
     // An external certificate is stored only once.
     let seen = certificate("nih", 0x70, None);
-    store.seen(&seen, 85).await.unwrap();
-    store.seen(&seen, 86).await.unwrap();
+    store.put_foreign_certificate(&seen, 85).await.unwrap();
+    store.put_foreign_certificate(&seen, 86).await.unwrap();
     let all = store.certificates().await.unwrap();
     assert_eq!(all.iter().filter(|c| c.certificate == seen).count(), 1);
 }
@@ -134,10 +138,13 @@ async fn people_have_roles_and_members_say_what_they_trust(store: &Store) {
     let enrolled = store.enrol(&[4; 32], None, &ada, 50).await.unwrap();
     assert_eq!(enrolled.unwrap(), "auditor/ada");
     assert!(store.agencies().await.unwrap().iter().all(|a| a.name != "auditor/ada"));
-    assert!(store.refused(54).await.unwrap().signed_out.is_empty());
+    assert!(store.revoked_identities(54).await.unwrap().signed_out.is_empty());
     store.put_link(&[9; 32], "auditor/ada", 99, 51).await.unwrap();
     assert_eq!(store.revoke_certificate("80", 55).await.unwrap(), 1);
-    assert_eq!(store.refused(56).await.unwrap().signed_out, [("auditor/ada".to_owned(), 55)]);
+    assert_eq!(
+        store.revoked_identities(56).await.unwrap().signed_out,
+        [("auditor/ada".to_owned(), 55)]
+    );
     assert_eq!(store.take_link(&[9; 32], 56).await.unwrap(), None, "made with the certificate");
     store.put_token(&[5; 32], "auditor/ada", 100).await.unwrap();
     assert!(store.revoke("auditor/ada", None, 60).await.unwrap().is_some());
@@ -147,12 +154,12 @@ async fn people_have_roles_and_members_say_what_they_trust(store: &Store) {
     let persons = store.persons().await.unwrap();
     let expected = Person { member: "auditor/ada".into(), enrolled_at: 50, revoked_at: Some(60) };
     assert_eq!(persons, [expected]);
-    let refused = store.refused(60).await.unwrap();
+    let refused = store.revoked_identities(60).await.unwrap();
     assert_eq!(refused.members, ["auditor/ada"]);
     assert!(refused.keys.contains(&[0x80; 32]));
-    store.trusts("nasa", "a", 10).await.unwrap();
-    store.trusts("nasa", "a b", 20).await.unwrap();
-    let said = store.trusting().await.unwrap();
+    store.put_trusted_authorities("nasa", "a", 10).await.unwrap();
+    store.put_trusted_authorities("nasa", "a b", 20).await.unwrap();
+    let said = store.trusted_authorities().await.unwrap();
     let expected =
         TrustedAuthorities { member: "nasa".into(), authorities: "a b".into(), said_at: 20 };
     assert_eq!(said, [expected]);
@@ -203,7 +210,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     assert!(store.commit("a", &clash).await.is_err());
     let job = store.job("a").await.unwrap().unwrap();
     assert_eq!((job.state, job.snapshot), (JobState::Training, Some(vec![5])));
-    assert_eq!(store.record("a").await.unwrap(), ["zero", "one"]);
+    assert_eq!(store.job_log("a").await.unwrap(), ["zero", "one"]);
     assert_eq!(store.sources("a").await.unwrap(), [source]);
     let newer = Commit { certified: Some(state(2, 6, 7)), ..Commit::default() };
     store.commit("a", &newer).await.unwrap();
@@ -266,17 +273,17 @@ async fn the_own_record_grows_by_one_line_at_a_time(store: &Store) {
         assert_eq!(last, None);
         Ok((0, "first".to_owned()))
     };
-    store.append_own(None, first).await.unwrap();
-    let refused = store.append_own(None, |_| Err(StoreError::Corrupt("nothing")));
+    store.append_audit_entry(None, first).await.unwrap();
+    let refused = store.append_audit_entry(None, |_| Err(StoreError::Corrupt("nothing")));
     assert!(refused.await.is_err());
     // A number that is taken already is an error, and nothing is changed.
-    assert!(store.append_own(None, |_| Ok((0, "again".to_owned()))).await.is_err());
+    assert!(store.append_audit_entry(None, |_| Ok((0, "again".to_owned()))).await.is_err());
     let second = |last: Option<&str>| {
         assert_eq!(last, Some("first"));
         Ok((1, "second".to_owned()))
     };
-    store.append_own(None, second).await.unwrap();
-    assert_eq!(store.own_record().await.unwrap(), ["first", "second"]);
+    store.append_audit_entry(None, second).await.unwrap();
+    assert_eq!(store.audit_log().await.unwrap(), ["first", "second"]);
 }
 
 #[allow(clippy::unwrap_used)]
@@ -302,7 +309,7 @@ async fn the_catalogue_has_what_agencies_said_last(store: &Store) {
         card.map(|card| card.text)
     };
     let seen = async || {
-        let all = store.offered().await.unwrap().into_iter();
+        let all = store.offered_datasets().await.unwrap().into_iter();
         let row = all.map(|o| (o.dataset, o.agency, o.records, o.card.map(|card| card.text)));
         row.collect::<Vec<_>>()
     };
@@ -373,10 +380,10 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
     assert!(store.put_study(&study(3)).await.unwrap());
     assert!(store.close_study(&[3; 32], 6).await.unwrap());
     let before = store.study_changes().await.unwrap();
-    store.forget_studies(&[[2; 32], [3; 32]]).await.unwrap();
+    store.delete_ended_studies(&[[2; 32], [3; 32]]).await.unwrap();
     assert_eq!(store.studies().await.unwrap().len(), 3, "the newest stays, too");
     assert!(store.put_study(&study(4)).await.unwrap());
-    store.forget_studies(&[[3; 32]]).await.unwrap();
+    store.delete_ended_studies(&[[3; 32]]).await.unwrap();
     assert_ne!(store.study_changes().await.unwrap(), before);
     assert_eq!(store.studies().await.unwrap().len(), 3);
     let answer = |agency: &str, answer: &str, at| StoredAnswer {
@@ -440,12 +447,12 @@ async fn origins_are_kept_in_order_and_links_are_used_up(store: &Store) {
         let joe = known.into_iter().find(|person| person.member == "auditor/joe").unwrap();
         (joe.enrolled_at, joe.revoked_at)
     };
-    store.let_in("auditor/joe", 20).await.unwrap();
-    store.let_in("auditor/joe", 21).await.unwrap();
+    store.admit_person("auditor/joe", 20).await.unwrap();
+    store.admit_person("auditor/joe", 21).await.unwrap();
     assert_eq!(joe().await, (20, None), "somebody who is in stays as he is");
     store.put_link(&[4; 32], "auditor/joe", 99, 21).await.unwrap();
     assert!(store.revoke("auditor/joe", None, 30).await.unwrap().is_some());
-    store.let_in("auditor/joe", 40).await.unwrap();
+    store.admit_person("auditor/joe", 40).await.unwrap();
     assert_eq!(joe().await, (40, None));
     assert_eq!(store.take_link(&[4; 32], 41).await.unwrap(), None, "from before he was revoked");
 }

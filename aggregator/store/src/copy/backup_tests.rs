@@ -3,7 +3,7 @@
 use super::tests::{dump, filled};
 use super::*;
 use crate::testing::{KEY, on_both};
-use crate::values::objects::name_of;
+use crate::values::objects::object_name;
 use crate::{CertifiedState, Commit, JobState};
 
 /// The step that certifies a round, with a sum and a model that are several pieces long.
@@ -28,12 +28,12 @@ async fn train(store: &Store, job: &str, rounds: std::ops::Range<u32>) {
 }
 
 async fn note(store: &Store, number: u64, line: &str) {
-    store.append_own(None, |_| Ok((number, line.to_owned()))).await.unwrap();
+    store.append_audit_entry(None, |_| Ok((number, line.to_owned()))).await.unwrap();
 }
 
 /// Attaches a folder as the object store, with 16-byte objects.
 async fn with_folder(store: Store, folder: &Path) -> Store {
-    Store { piece: 2, ..store }.with_objects(Objects::folder(folder.join("o"))).await.unwrap()
+    Store { piece_size: 2, ..store }.with_objects(Objects::folder(folder.join("o"))).await.unwrap()
 }
 
 async fn count(file: &Path, table: &str) -> u64 {
@@ -46,7 +46,7 @@ async fn count(file: &Path, table: &str) -> u64 {
 
 async fn assert_same(restored: &Path, full: &Path) {
     let [restored, full] = [Store::open(restored).await.unwrap(), Store::open(full).await.unwrap()];
-    assert_eq!(restored.listed().await.unwrap(), full.listed().await.unwrap());
+    assert_eq!(restored.list_jobs().await.unwrap(), full.list_jobs().await.unwrap());
     for (found, expected) in dump(&restored).await.iter().zip(&dump(&full).await) {
         assert!(found == expected, "{}", expected.0);
     }
@@ -58,7 +58,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
         on_both(async |store| {
             let dir = tempfile::tempdir().unwrap();
             let file = |name: &str| dir.path().join(name);
-            let mut store = Store { piece: 7, ..store };
+            let mut store = Store { piece_size: 7, ..store };
             if has_objects {
                 store = with_folder(store, dir.path()).await;
             }
@@ -79,7 +79,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
 
             assert!(store.archive_job("archived", 3, "{}", 5).await.unwrap());
             train(&store, "running", 12..13).await;
-            store.let_in("researcher/ada", 1).await.unwrap();
+            store.admit_person("researcher/ada", 1).await.unwrap();
             let second = store.snapshot_since(&file("second"), Some(&first)).await.unwrap();
 
             let misfit = fs::copy(file("base"), file("misfit")).map(|_| file("misfit")).unwrap();
@@ -127,7 +127,7 @@ async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
         let model = round("damaged", 1).certified.unwrap().bytes;
         let piece = &model[16..];
         let object = |store: &Store| {
-            Path::new(&store.objects_place().unwrap()).join(hex::encode(name_of(piece)))
+            Path::new(&store.objects_location().unwrap()).join(hex::encode(object_name(piece)))
         };
         fs::remove_file(object(&store)).unwrap();
 

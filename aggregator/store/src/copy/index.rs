@@ -9,11 +9,11 @@ use aws_lc_rs::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use super::tables::{Filter, Table};
-use super::walk::absorb;
+use super::walk::hash_value;
 use crate::model::StoreError;
 use crate::schema::STEPS;
 use crate::sql::{ToValue, Transaction, Value, query, query_as, query_scalar};
-use crate::values::objects::name_of;
+use crate::values::objects::object_name;
 
 /// Bytes of a hash that the index keeps.
 const DIGEST_BYTES: usize = 12;
@@ -108,8 +108,8 @@ impl BackupIndex {
             for (row, more) in rows.iter().zip(range.fetch_all(&mut *tx).await?) {
                 let mut hash = Context::new(&SHA256);
                 // The first value is the row's number, which a copy may change.
-                row.iter().skip(1).for_each(|value| absorb(&mut hash, value));
-                absorb(&mut hash, &Value::Integer(more.try_get(5)?));
+                row.iter().skip(1).for_each(|value| hash_value(&mut hash, value));
+                hash_value(&mut hash, &Value::Integer(more.try_get(5)?));
                 let line: Option<String> = more.try_get(3)?;
                 let line = line.map(|line| digest(line.as_bytes())).unwrap_or_default();
                 let certificate: Option<Vec<u8>> = more.try_get(4)?;
@@ -132,7 +132,7 @@ impl BackupIndex {
         base: &Self,
         tx: &mut Transaction,
     ) -> Result<(), StoreError> {
-        if base.schema != self.schema || !base.own_record.begins(None, tx).await? {
+        if base.schema != self.schema || !base.own_record.is_prefix_of_log(None, tx).await? {
             return Ok(());
         }
         let lost = query_scalar::<Vec<u8>>("SELECT sha256 FROM lost_object ORDER BY 1");
@@ -149,7 +149,7 @@ impl BackupIndex {
                 if job == old {
                     continue;
                 }
-                if old.rounds <= job.rounds && old.record.begins(Some(id), tx).await? {
+                if old.rounds <= job.rounds && old.record.is_prefix_of_log(Some(id), tx).await? {
                     let has_model = old.model != job.model;
                     change =
                         JobChange { first_line: old.record.0, first_round: old.rounds, has_model };
@@ -166,7 +166,11 @@ impl BackupIndex {
 
 impl RecordHead {
     /// Returns whether a job log, or the audit log, starts with the entries up to this head.
-    async fn begins(&self, job: Option<&str>, tx: &mut Transaction) -> Result<bool, StoreError> {
+    async fn is_prefix_of_log(
+        &self,
+        job: Option<&str>,
+        tx: &mut Transaction,
+    ) -> Result<bool, StoreError> {
         let Some(last) = self.0.checked_sub(1) else { return Ok(true) };
         let select = match job {
             Some(job) => {
@@ -215,5 +219,5 @@ impl Changes {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    hex::encode(&name_of(bytes)[..DIGEST_BYTES])
+    hex::encode(&object_name(bytes)[..DIGEST_BYTES])
 }

@@ -23,7 +23,7 @@ use tributary_files::{sync_folder, with_suffix};
 pub use self::index::BackupIndex;
 
 use self::tables::Table;
-use self::walk::{Side, walk};
+use self::walk::{CopyEndpoint, walk};
 use crate::model::StoreError;
 use crate::sql::postgres::{APPLICATION, Server};
 use crate::sql::{Transaction, query, query_as, query_scalar};
@@ -32,7 +32,7 @@ use crate::values::object_rows::binding::new_binding;
 use crate::values::objects::Objects;
 
 /// Suffixes of an SQLite database and its auxiliary files.
-const BESIDE: [&str; 4] = ["", "-wal", "-shm", "-journal"];
+const SQLITE_SUFFIXES: [&str; 4] = ["", "-wal", "-shm", "-journal"];
 
 /// The destination of a copy.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub enum Destination {
 
 /// A summary of the copied and verified data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Copied {
+pub struct CopySummary {
     /// Tables.
     pub tables: usize,
     /// Their rows.
@@ -74,13 +74,13 @@ impl Store {
         destination: &Destination,
         objects: Option<Objects>,
         signing_key: &[u8; 32],
-    ) -> Result<Copied, StoreError> {
-        self.refuse_others().await?;
-        let before = heads(&mut self.pool.begin_reading().await?).await?;
+    ) -> Result<CopySummary, StoreError> {
+        self.ensure_exclusive().await?;
+        let before = log_heads(&mut self.pool.begin_reading().await?).await?;
         let copied = match destination {
             Destination::File(path) => self.copy_to_file(path, objects, signing_key).await?,
             Destination::Server(server) => {
-                let target = Self::attach(server, &self.folder).await?;
+                let target = Self::connect_empty(server, &self.folder).await?;
                 self.fill_and_close(target, objects, signing_key).await?
             }
         };
@@ -89,7 +89,7 @@ impl Store {
             Ok(false) => "it was changed while it was copied".to_owned(),
             Err(error) => error.to_string(),
         };
-        Err(self.unfit(format!(
+        Err(self.unsuitable(format!(
             "it is not marked as moved ({why}). Delete the copy, {}, and copy again",
             copied.database
         )))
@@ -102,7 +102,7 @@ impl Store {
         before: &[(String, Option<i64>)],
     ) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin().await?;
-        if heads(&mut tx).await? != before {
+        if log_heads(&mut tx).await? != before {
             return Ok(false);
         }
         let clock = self.pool.clock();
@@ -117,24 +117,26 @@ impl Store {
         path: &Path,
         objects: Option<Objects>,
         signing_key: &[u8; 32],
-    ) -> Result<Copied, StoreError> {
+    ) -> Result<CopySummary, StoreError> {
         let database = path.display().to_string();
-        if BESIDE.iter().any(|end| with_suffix(path, end).exists()) {
-            let problem = "it already exists, and nothing was changed. Move it away, with its -wal and -shm";
-            return Err(StoreError::Unfit { database, problem: problem.to_owned() });
+        if SQLITE_SUFFIXES.iter().any(|end| with_suffix(path, end).exists()) {
+            let problem =
+                "it already exists, and nothing was changed. Move it away, with its -wal and -shm";
+            return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
         let partial = with_suffix(path, ".partial");
         // Most of these files do not exist.
-        let clear =
-            || BESIDE.iter().for_each(|end| drop(fs::remove_file(with_suffix(&partial, end))));
+        let clear = || {
+            SQLITE_SUFFIXES.iter().for_each(|end| drop(fs::remove_file(with_suffix(&partial, end))))
+        };
         clear();
         let copied = self.fill_and_close(Self::open(&partial).await?, objects, signing_key).await;
-        let named = |copied: Copied| -> io::Result<Copied> {
+        let named = |copied: CopySummary| -> io::Result<CopySummary> {
             fs::rename(&partial, path)?;
             sync_folder(path.parent().unwrap_or(Path::new("")))?;
-            Ok(Copied { database: database.clone(), ..copied })
+            Ok(CopySummary { database: database.clone(), ..copied })
         };
-        let failed = |error: io::Error| StoreError::Unfit {
+        let failed = |error: io::Error| StoreError::Unsuitable {
             database: database.clone(),
             problem: error.to_string(),
         };
@@ -148,7 +150,7 @@ impl Store {
         target: Self,
         objects: Option<Objects>,
         signing_key: &[u8; 32],
-    ) -> Result<Copied, StoreError> {
+    ) -> Result<CopySummary, StoreError> {
         let copied = self.fill(target.clone(), objects, signing_key).await;
         target.close().await;
         copied.map_err(|error| error.in_folder(&target.folder))
@@ -159,44 +161,48 @@ impl Store {
         mut target: Self,
         objects: Option<Objects>,
         signing_key: &[u8; 32],
-    ) -> Result<Copied, StoreError> {
+    ) -> Result<CopySummary, StoreError> {
         let tables = tables::all().await?;
         if let Some(objects) = objects {
             // Attaching objects records their folder in the target, so first check that it holds no other state.
-            drop(Side::empty(target.clone(), &tables).await?);
+            drop(CopyEndpoint::lock_empty(target.clone(), &tables).await?);
             target = target.with_objects(objects).await?;
         }
-        let mut to = Side::empty(target, &tables).await?;
+        let mut to = CopyEndpoint::lock_empty(target, &tables).await?;
         if let Some(objects) = &to.store.objects {
             let (marker, bind) = new_binding(objects).await?;
             objects.set_marker(marker);
             bind.execute(&mut to.tx).await?;
         }
-        let mut from = Side { store: self.clone(), tx: self.pool.begin_reading().await? };
+        let mut from = CopyEndpoint { store: self.clone(), tx: self.pool.begin_reading().await? };
         let mut all = Vec::new();
         for table in &tables {
             all.push(walk(table, &mut from, Some(&mut to)).await?);
         }
         drop(from);
-        let (database, objects) = (to.store.name(), to.store.objects_place());
-        let mut copied = Copied { tables: tables.len(), database, objects, ..Copied::default() };
+        let (database, objects) = (to.store.name(), to.store.objects_location());
+        let mut copied =
+            CopySummary { tables: tables.len(), database, objects, ..CopySummary::default() };
         for (table, contents) in tables.iter().zip(all) {
             if walk(table, &mut to, None).await? != contents {
                 let problem =
                     format!("the table {} does not read back as it was written", table.name);
-                return Err(to.unfit(&problem));
+                return Err(to.unsuitable(&problem));
             }
             copied.rows += contents.rows;
             copied.values += table.first_piece.map_or(0, |_| contents.rows);
             copied.bytes += contents.bytes;
         }
-        let heads_there = heads(&mut to.tx).await?;
+        let heads_there = log_heads(&mut to.tx).await?;
         copied.records = heads_there.len();
         let mut now = self.pool.begin_reading().await?;
-        if heads(&mut now).await? != heads_there {
+        if log_heads(&mut now).await? != heads_there {
             let problem =
                 "it was changed while it was copied: stop the service, and run no other command";
-            return Err(StoreError::Unfit { database: self.name(), problem: problem.to_owned() });
+            return Err(StoreError::Unsuitable {
+                database: self.name(),
+                problem: problem.to_owned(),
+            });
         }
         to.claim(signing_key, self).await?;
         to.finish().await?;
@@ -204,7 +210,7 @@ impl Store {
     }
 
     /// Refuses a database to which another aggregator is connected, from whichever machine.
-    pub(crate) async fn refuse_others(&self) -> Result<(), StoreError> {
+    pub(crate) async fn ensure_exclusive(&self) -> Result<(), StoreError> {
         if !self.is_shared() {
             return Ok(());
         }
@@ -223,20 +229,20 @@ impl Store {
         let problem = format!(
             "it is in service: stop every `aggregator serve` on it first ({count} connected)"
         );
-        Err(StoreError::Unfit { database: self.name(), problem })
+        Err(StoreError::Unsuitable { database: self.name(), problem })
     }
 }
 
-impl Side {
+impl CopyEndpoint {
     /// Takes a store's write lock and checks that the store is empty.
-    async fn empty(store: Store, tables: &[Table]) -> Result<Self, StoreError> {
+    async fn lock_empty(store: Store, tables: &[Table]) -> Result<Self, StoreError> {
         let tx = store.pool.begin().await?;
         let mut side = Self { store, tx };
         if side.store.is_shared() {
             // The transaction idles while it waits for the source and objects. The database is empty, so this blocks
             // no service.
-            let patience = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
-            query(patience).execute(&mut side.tx).await?;
+            let set_timeout = "SET LOCAL idle_in_transaction_session_timeout = '10min'";
+            query(set_timeout).execute(&mut side.tx).await?;
         }
         for Table { name, .. } in tables {
             let any = query(format!("SELECT 1 FROM {name} LIMIT 1"));
@@ -283,13 +289,13 @@ impl Side {
         self.tx.commit().await
     }
 
-    fn unfit(&self, problem: &str) -> StoreError {
-        self.store.unfit(problem.to_owned())
+    fn unsuitable(&self, problem: &str) -> StoreError {
+        self.store.unsuitable(problem.to_owned())
     }
 }
 
 /// Returns the last sequence number of each job log and of the audit log.
-async fn heads(tx: &mut Transaction) -> Result<Vec<(String, Option<i64>)>, StoreError> {
+async fn log_heads(tx: &mut Transaction) -> Result<Vec<(String, Option<i64>)>, StoreError> {
     let heads = "SELECT id, (SELECT max(sequence) FROM record WHERE record.job = job.id) FROM job
          UNION ALL SELECT '', max(sequence) FROM own_record ORDER BY 1";
     query_as(heads).fetch_all(tx).await

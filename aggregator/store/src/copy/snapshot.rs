@@ -10,7 +10,7 @@ use std::path::Path;
 use tributary_daemon::database;
 
 use super::index::BackupIndex;
-use super::tables::{self, Filter, LOCAL, Table};
+use super::tables::{self, Filter, LOCAL_TABLES, Table};
 use crate::Store;
 use crate::model::StoreError;
 use crate::schema;
@@ -42,7 +42,7 @@ impl Store {
     ) -> Result<BackupIndex, StoreError> {
         if path.exists() {
             let (database, problem) = (path.display().to_string(), "it already exists");
-            return Err(StoreError::Unfit { database, problem: problem.to_owned() });
+            return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
         let written = self.write_snapshot(path, base).await;
         if written.is_err() {
@@ -68,11 +68,11 @@ impl Store {
             let jobs = tables.iter().find(|table| table.name == "job");
             let jobs = jobs.ok_or(StoreError::Corrupt("the schema: it has no jobs"))?;
             if !is_copied_by_sqlite {
-                schema::of_file().run(&file).await?;
+                schema::sqlite_migrator().run(&file).await?;
             }
             let mut to = copy.begin().await?;
             let mut index = if is_copied_by_sqlite {
-                for table in LOCAL {
+                for table in LOCAL_TABLES {
                     query(format!("DELETE FROM {table}")).execute(&mut to).await?;
                 }
                 BackupIndex::read(&mut to, jobs).await?
@@ -87,7 +87,7 @@ impl Store {
                 }
             }
             to.commit().await?;
-            if !database::is_whole(&file).await? {
+            if !database::is_intact(&file).await? {
                 return Err(StoreError::Corrupt("the copy that was made"));
             }
             Ok(index)

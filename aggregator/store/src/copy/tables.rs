@@ -7,17 +7,17 @@ use crate::schema;
 use crate::sql::{Pool, Transaction, Value, query, query_as, query_scalar};
 
 /// Maximum rows per batch.
-const ROWS: usize = 64;
+const MAX_BATCH_ROWS: usize = 64;
 
 /// Maximum bytes per batch, unless a single row is larger.
-const BYTES: u64 = 1 << 20;
+const MAX_BATCH_BYTES: u64 = 1 << 20;
 
 /// Tables specific to a state's location, which copies and backups omit.
-pub(super) const LOCAL: [&str; 5] =
+pub(super) const LOCAL_TABLES: [&str; 5] =
     ["moved", "outage", "unnamed_object", "object_folder", "object_store"];
 
 /// Tables that describe how large values are split. A copy rebuilds them.
-const OF_PIECES: [&str; 3] = ["piece", "object", "lost_object"];
+const PIECE_TABLES: [&str; 3] = ["piece", "object", "lost_object"];
 
 /// Columns that hold the first piece of a large value. Those values are copied separately.
 const FIRST_PIECES: [(&str, &str); 2] = [("published_sum", "lanes"), ("state", "bytes")];
@@ -58,11 +58,13 @@ pub(super) async fn verbatim() -> Result<Vec<Table>, StoreError> {
 async fn from_schema(with_pieces: bool) -> Result<Vec<Table>, StoreError> {
     let empty = SqlitePoolOptions::new().max_connections(1);
     let empty = empty.connect_with(SqliteConnectOptions::new().in_memory(true)).await?;
-    schema::of_file().run(&empty).await?;
+    schema::sqlite_migrator().run(&empty).await?;
     let (empty, mut tables) = (Pool::Sqlite(empty), Vec::new());
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT GLOB '*sql*_*' ORDER BY rowid";
     for name in query_scalar::<String>(names).fetch_all(&empty).await? {
-        if LOCAL.contains(&name.as_str()) || (!with_pieces && OF_PIECES.contains(&name.as_str())) {
+        if LOCAL_TABLES.contains(&name.as_str())
+            || (!with_pieces && PIECE_TABLES.contains(&name.as_str()))
+        {
             continue;
         }
         let select = "SELECT name, type, pk FROM pragma_table_info($1) ORDER BY pk = 0, pk, cid";
@@ -115,20 +117,20 @@ impl Table {
         let (name, key) = (&self.name, self.names(self.key));
         let (condition, values) =
             filter.map_or(("1 = 1", &[][..]), |filter| (filter.condition, &filter.values));
-        let behind = match after.len() {
+        let after_key = match after.len() {
             0 => String::new(),
-            count => format!("AND ({key}) > ({})", places(values.len(), count)),
+            count => format!("AND ({key}) > ({})", placeholders(values.len(), count)),
         };
-        let select = |what: &str, most: usize| {
+        let select = |what: &str, limit: usize| {
             let select = query(format!(
-                "SELECT {what} FROM {name} WHERE {condition} {behind} ORDER BY {key} LIMIT {most}"
+                "SELECT {what} FROM {name} WHERE {condition} {after_key} ORDER BY {key} LIMIT {limit}"
             ));
             select.bind_all([values, after].concat())
         };
         let (mut fitting, mut bytes) = (0, 0);
-        for row in select(&self.size(), ROWS).fetch_all(&mut *from).await? {
+        for row in select(&self.size(), MAX_BATCH_ROWS).fetch_all(&mut *from).await? {
             bytes += row.try_get::<u64, _>(0)?;
-            fitting += usize::from(fitting == 0 || bytes <= BYTES);
+            fitting += usize::from(fitting == 0 || bytes <= MAX_BATCH_BYTES);
         }
         let mut rows = Vec::new();
         if fitting == 0 {
@@ -159,7 +161,7 @@ impl Table {
         let (mut tuples, mut values) = (Vec::new(), Vec::new());
         for mut row in rows {
             row.extend(self.first_piece.map(|_| Value::Bytes(Some(Vec::new()))));
-            tuples.push(format!("({})", places(values.len(), row.len())));
+            tuples.push(format!("({})", placeholders(values.len(), row.len())));
             values.extend(row);
         }
         let (name, columns, tuples) =
@@ -185,7 +187,7 @@ impl Table {
 }
 
 /// Returns `count` placeholders `$n`, numbered from `before + 1`.
-fn places(before: usize, count: usize) -> String {
+fn placeholders(before: usize, count: usize) -> String {
     let places: Vec<_> = (before + 1..=before + count).map(|number| format!("${number}")).collect();
     places.join(", ")
 }

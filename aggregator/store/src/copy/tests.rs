@@ -12,7 +12,7 @@ use crate::{CertifiedState, Commit, StoredSource, conformance};
 /// Returns an SQLite store with the conformance suite's data, a large value, and more rows than one batch.
 pub(super) async fn filled(folder: &Path) -> Store {
     let store = Store::open(&folder.join("first.db")).await.unwrap();
-    conformance::suite(&Store { piece: 7, ..store.clone() }).await;
+    conformance::suite(&Store { piece_size: 7, ..store.clone() }).await;
     store.submit("large", "a\0b", "spec", "local", 1, None).await.unwrap();
     let bytes = (0..1_200_000_u32).map(|number| (number % 251) as u8).collect();
     let certified = Some(CertifiedState { round: 1, bytes, certificate: vec![1] });
@@ -44,7 +44,7 @@ pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
         rows.sort_by_cached_key(|row| format!("{row:?}"));
         all.push((name, rows));
     }
-    for job in store.listed().await.unwrap() {
+    for job in store.list_jobs().await.unwrap() {
         let state = store.state(&job.id).await.unwrap();
         let state = state.into_iter().flat_map(|s| [(s.round, s.bytes), (s.round, s.certificate)]);
         let values = store.sums(&job.id).await.unwrap().into_iter().chain(state);
@@ -85,7 +85,7 @@ async fn a_server_has_the_tables_columns_and_indexes_of_a_file() {
     let left: BTreeSet<_> =
         tables.filter(|table| copied.iter().all(|name| name != table)).collect();
     let of_pieces = ["lost_object", "object", "piece"];
-    assert_eq!(left, of_pieces.into_iter().chain(tables::LOCAL).collect());
+    assert_eq!(left, of_pieces.into_iter().chain(tables::LOCAL_TABLES).collect());
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn a_state_goes_to_a_server_with_objects_and_back_and_is_the_same() {
 
     let connect = async || Store::connect(&server, dir.path(), &KEY).await.unwrap();
     let second = connect().await.with_objects(objects).await.unwrap();
-    assert_eq!(second.listed().await.unwrap(), first.listed().await.unwrap());
+    assert_eq!(second.list_jobs().await.unwrap(), first.list_jobs().await.unwrap());
     // Row numbers continue after those that were copied.
     for store in [&first, &second] {
         store.submit("later", "toy", "spec", "local", 1, None).await.unwrap();
@@ -137,7 +137,7 @@ async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
     let dir = tempfile::tempdir().unwrap();
     let (first, server) = (filled(dir.path()).await, database(&postgres));
     let (there, target) =
-        (Destination::Server(server.clone()), Store::attach(&server, dir.path()).await);
+        (Destination::Server(server.clone()), Store::connect_empty(&server, dir.path()).await);
     let target = target.unwrap();
     for (table, fault, words) in [
         ("study", "RAISE disk_full", "Free disk space"),
@@ -181,8 +181,8 @@ async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
     let first = Store::open(&old).await.unwrap();
     first.snapshot(&backup).await.unwrap();
     first.copy_to(&Destination::File(backup.clone()), None, &KEY).await.unwrap_err();
-    let before = heads(&mut first.pool.begin_reading().await.unwrap()).await.unwrap();
-    first.append_own(None, |_| Ok((0, "a revocation".to_owned()))).await.unwrap();
+    let before = log_heads(&mut first.pool.begin_reading().await.unwrap()).await.unwrap();
+    first.append_audit_entry(None, |_| Ok((0, "a revocation".to_owned()))).await.unwrap();
     assert!(!first.mark_moved("a copy that lacks it", &before).await.unwrap());
     Store::open(&old).await.unwrap();
 
@@ -196,7 +196,7 @@ async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
     let second = Store::open(&new).await.unwrap();
     assert_eq!(Store::reopen_file(&old).await.unwrap(), Some(place));
     assert_eq!(Store::reopen_file(&old).await.unwrap(), None);
-    assert_eq!(Store::open(&old).await.unwrap().own_record().await.unwrap(), ["a revocation"]);
+    assert_eq!(Store::open(&old).await.unwrap().audit_log().await.unwrap(), ["a revocation"]);
 
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let server = database(&postgres);
@@ -204,9 +204,11 @@ async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
     let connect = async || Store::connect(&server, dir.path(), &KEY).await;
     let third = connect().await.unwrap();
     third.snapshot(&dir.path().join("later.db")).await.unwrap();
-    Store::look(&server, &KEY).await.unwrap();
+    Store::check_server(&server, &KEY).await.unwrap();
     third.copy_to(&Destination::File(dir.path().join("back.db")), None, &KEY).await.unwrap();
-    for error in [connect().await.unwrap_err(), Store::look(&server, &KEY).await.unwrap_err()] {
+    for error in
+        [connect().await.unwrap_err(), Store::check_server(&server, &KEY).await.unwrap_err()]
+    {
         assert!(error.to_string().contains("back.db at"), "{error}");
     }
     assert!(Store::reopen(&server, &KEY).await.unwrap().is_some());

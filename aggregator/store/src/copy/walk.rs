@@ -14,7 +14,7 @@ use crate::values::parts::LargeValue;
 use crate::values::piecewise;
 
 /// A store and the transaction in which it is read or written.
-pub(super) struct Side {
+pub(super) struct CopyEndpoint {
     pub(super) store: Store,
     pub(super) tx: Transaction,
 }
@@ -30,11 +30,11 @@ pub(super) struct Contents {
 
 pub(super) async fn walk(
     table: &Table,
-    from: &mut Side,
-    mut to: Option<&mut Side>,
+    from: &mut CopyEndpoint,
+    mut to: Option<&mut CopyEndpoint>,
 ) -> Result<Contents, StoreError> {
     // Two separate hashes make the result independent of the batch size.
-    let (mut hash, mut of_values) = (Context::new(&SHA256), Context::new(&SHA256));
+    let (mut hash, mut values_hash) = (Context::new(&SHA256), Context::new(&SHA256));
     let (mut count, mut bytes, mut after) = (0, 0, Vec::new());
     loop {
         let rows = table.rows(&mut from.tx, &after, None).await?;
@@ -42,25 +42,25 @@ pub(super) async fn walk(
         (after, count) = (table.key_of(last), count + rows.len() as u64);
         let mut values = Vec::new();
         for row in &rows {
-            row.iter().for_each(|value| absorb(&mut hash, value));
+            row.iter().for_each(|value| hash_value(&mut hash, value));
             values.extend(table.first_piece.map(|_| value_of(table, row)).transpose()?);
         }
         if let Some(to) = to.as_deref_mut() {
             table.insert(&mut to.tx, rows).await?;
         }
         for (job, value) in values {
-            bytes += walk_value((&job, value), from, to.as_deref_mut(), &mut of_values).await?;
+            bytes += walk_value((&job, value), from, to.as_deref_mut(), &mut values_hash).await?;
         }
     }
-    hash.update(of_values.finish().as_ref());
+    hash.update(values_hash.finish().as_ref());
     Ok(Contents { rows: count, bytes, sha256: hash.finish().as_ref().to_vec() })
 }
 
 /// Hashes and optionally copies one large value, and returns its size.
 async fn walk_value(
     (job, value): (&str, LargeValue),
-    from: &mut Side,
-    mut to: Option<&mut Side>,
+    from: &mut CopyEndpoint,
+    mut to: Option<&mut CopyEndpoint>,
     hash: &mut Context,
 ) -> Result<u64, StoreError> {
     let (mut size, mut piece, mut written) = (0_u64, Vec::new(), 0);
@@ -84,12 +84,12 @@ async fn walk_value(
         hash.update(&part);
         size += part.len() as u64;
         let Some(to) = to.as_deref_mut() else { continue };
-        let (longest, mut rest) = (to.longest_piece(), part.as_slice());
+        let (max_size, mut rest) = (to.max_piece_size(), part.as_slice());
         while !rest.is_empty() {
-            let (fits, more) = rest.split_at(rest.len().min(longest - piece.len()));
+            let (fits, more) = rest.split_at(rest.len().min(max_size - piece.len()));
             piece.extend_from_slice(fits);
             rest = more;
-            if piece.len() == longest {
+            if piece.len() == max_size {
                 to.write((job, value), written, std::mem::take(&mut piece)).await?;
                 written += 1;
             }
@@ -110,7 +110,7 @@ enum Part {
     End,
 }
 
-impl Side {
+impl CopyEndpoint {
     async fn read(
         &mut self,
         (job, value): (&str, LargeValue),
@@ -126,8 +126,8 @@ impl Side {
         }
     }
 
-    fn longest_piece(&self) -> usize {
-        if self.store.objects.is_some() { self.store.object_size() } else { self.store.piece }
+    fn max_piece_size(&self) -> usize {
+        if self.store.objects.is_some() { self.store.object_size() } else { self.store.piece_size }
     }
 
     /// Writes the 0-based piece `number` of a value whose row already exists.
@@ -140,7 +140,7 @@ impl Side {
         let what = value.name();
         let statement = match &self.store.objects {
             Some(objects) => {
-                let object = Object::of(&bytes);
+                let object = Object::from_bytes(&bytes);
                 objects.put(&object.name, bytes).await?;
                 object.insert((job, &what), number)
             }
@@ -163,7 +163,7 @@ fn value_of(table: &Table, row: &[Value]) -> Result<(String, LargeValue), StoreE
 }
 
 /// Hashes a value with its type and length, so that the encoding is unambiguous.
-pub(super) fn absorb(hash: &mut Context, value: &Value) {
+pub(super) fn hash_value(hash: &mut Context, value: &Value) {
     let mut put = |kind: u8, bytes: &[u8]| {
         hash.update(&[kind]);
         hash.update(&(bytes.len() as u64).to_le_bytes());

@@ -103,9 +103,9 @@ mod tests {
 
             assert!(archive("b", 0).await && archive("a", 1).await);
             assert_eq!(store.job("a").await.unwrap().unwrap().archive.as_deref(), Some("{}"));
-            assert_eq!(store.record_length("a").await.unwrap(), 0);
+            assert_eq!(store.job_log_length("a").await.unwrap(), 0);
             assert_eq!(store.state("a").await.unwrap(), None);
-            assert_eq!(store.retired().await.unwrap().len(), 2);
+            assert_eq!(store.retired_jobs().await.unwrap().len(), 2);
 
             // The first attempt to bring it back is interrupted.
             for _ in 0..2 {
@@ -114,7 +114,7 @@ mod tests {
             }
             store.finish_unarchive("a").await.unwrap();
             assert_eq!(store.job("a").await.unwrap().unwrap().archive, None);
-            assert_eq!(store.retired().await.unwrap(), ["b"]);
+            assert_eq!(store.retired_jobs().await.unwrap(), ["b"]);
         })
         .await;
     }

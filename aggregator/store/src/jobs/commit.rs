@@ -13,7 +13,7 @@ use crate::values::piecewise::{self, PiecewiseValue};
 
 impl Store {
     /// Commits one job step atomically. A step whose job log entries are already stored succeeds without effect, so
-    /// callers can retry after [`StoreError::AnswerLost`].
+    /// callers can retry after [`StoreError::CommitUnconfirmed`].
     pub async fn commit(&self, job: &str, commit: &Commit) -> Result<(), StoreError> {
         self.commit_piecewise(job, commit).await
     }
@@ -39,9 +39,10 @@ impl Store {
         let began = SystemTime::now();
         let (sum, state) = (commit.sum.as_ref(), commit.certified.as_ref());
         let (sum, state) = (sum.map(|sum| &sum.1), state.map(|state| &state.bytes));
-        let (of_sum, of_state) = (self.put_objects(sum).await?, self.put_objects(state).await?);
+        let (sum_objects, state_objects) =
+            (self.put_objects(sum).await?, self.put_objects(state).await?);
         let mut tx = self.pool.begin_rows().await?;
-        self.still_there(began)?;
+        self.check_upload_age(began)?;
         update_job(&mut tx, job, commit).await?;
         for (sequence, line) in &commit.record {
             let sequence =
@@ -52,14 +53,16 @@ impl Store {
         if let Some((round, lanes)) = &commit.sum {
             let what = LargeValue::Sum(*round).name();
             let first =
-                piecewise::write(&mut tx, (job, &what), (lanes, of_sum), self.piece).await?;
+                piecewise::write(&mut tx, (job, &what), (lanes, sum_objects), self.piece_size)
+                    .await?;
             let insert = query("INSERT INTO published_sum (job, round, lanes) VALUES ($1, $2, $3)");
             insert.bind(job).bind(round).bind(first).execute(&mut tx).await?;
         }
         if let Some(CertifiedState { round, bytes, certificate }) = &commit.certified {
             let what = LargeValue::State.name();
             let first =
-                piecewise::write(&mut tx, (job, &what), (bytes, of_state), self.piece).await?;
+                piecewise::write(&mut tx, (job, &what), (bytes, state_objects), self.piece_size)
+                    .await?;
             let replace = query(
                 "INSERT INTO state (job, round, bytes, certificate) VALUES ($1, $2, $3, $4)
                  ON CONFLICT (job) DO UPDATE SET round = excluded.round,
@@ -76,7 +79,7 @@ impl Store {
     /// Returns whether `lines` is non-empty and the job log has exactly these entries at their sequence numbers.
     async fn has_lines(&self, job: &str, lines: &[(u64, String)]) -> Result<bool, StoreError> {
         for (number, line) in lines {
-            let found = self.record_part(job, *number..number.saturating_add(1)).await?;
+            let found = self.job_log_range(job, *number..number.saturating_add(1)).await?;
             if found.first() != Some(line) {
                 return Ok(false);
             }

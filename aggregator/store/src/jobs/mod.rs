@@ -39,7 +39,7 @@ impl Store {
         .execute(&self.pool)
         .await?;
         match done.rows_affected() {
-            0 => Err(StoreError::Gone(submitter.to_owned())),
+            0 => Err(StoreError::MemberRevoked(submitter.to_owned())),
             _ => Ok(()),
         }
     }
@@ -48,7 +48,7 @@ impl Store {
     pub async fn jobs(&self) -> Result<Vec<Job>, StoreError> {
         let rows =
             query("SELECT * FROM job ORDER BY submitted_at, id").fetch_all(&self.pool).await?;
-        rows.iter().map(job_of_row).collect()
+        rows.iter().map(job_from_row).collect()
     }
 
     /// Returns a job's state and reason, or `None` for an unknown job. Reads no large column.
@@ -64,11 +64,11 @@ impl Store {
     pub async fn job(&self, id: &str) -> Result<Option<Job>, StoreError> {
         let row =
             query("SELECT * FROM job WHERE id = $1").bind(id).fetch_optional(&self.pool).await?;
-        row.as_ref().map(job_of_row).transpose()
+        row.as_ref().map(job_from_row).transpose()
     }
 }
 
-pub(crate) fn job_of_row(row: &Row) -> Result<Job, StoreError> {
+pub(crate) fn job_from_row(row: &Row) -> Result<Job, StoreError> {
     Ok(Job {
         id: row.try_get("id")?,
         name: row.try_get("name")?,

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::{StoreError, StoredSource};
-use crate::sql::{Query, array, each, query, query_as};
+use crate::sql::{Query, array, map_rows, query, query_as};
 
 /// A dataset that its agency has withdrawn.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Store {
     pub async fn sources(&self, job: &str) -> Result<Vec<StoredSource>, StoreError> {
         let select = "SELECT agency, text FROM source WHERE job = $1 ORDER BY sequence";
         let rows = query(select).bind(job).fetch_all(&self.pool).await?;
-        each(&rows, |(agency, text)| Ok(StoredSource { agency, text }))
+        map_rows(&rows, |(agency, text)| Ok(StoredSource { agency, text }))
     }
 
     /// Stores a dataset's first withdrawal and returns whether it is new.
@@ -74,7 +74,7 @@ impl Store {
         let select =
             "SELECT agency, dataset, at, signature FROM withdrawal ORDER BY agency, dataset";
         let rows = query(select).fetch_all(&self.pool).await?;
-        each(&rows, |(agency, dataset, at, signature)| {
+        map_rows(&rows, |(agency, dataset, at, signature)| {
             let signature = array(signature, "withdrawal.signature")?;
             Ok(StoredWithdrawal { agency, dataset, at, signature })
         })
@@ -118,7 +118,7 @@ impl Store {
     pub async fn exports(&self, job: Option<&str>) -> Result<Vec<ModelExport>, StoreError> {
         let select = "SELECT job, sha256, member, at FROM released WHERE $1 IS NULL OR job = $1 ORDER BY sequence";
         let rows = query(select).bind(job).fetch_all(&self.pool).await?;
-        each(&rows, |(job, hash, member, at)| {
+        map_rows(&rows, |(job, hash, member, at)| {
             Ok(ModelExport { job, sha256: array(hash, "released.sha256")?, member, at })
         })
     }

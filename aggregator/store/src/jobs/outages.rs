@@ -9,8 +9,8 @@ use serde::Serialize;
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
-use crate::sql::{each, query};
-use crate::values::objects::{name_of, new_folder_name};
+use crate::sql::{map_rows, query};
+use crate::values::objects::{new_folder_name, object_name};
 
 /// A bucket that has not stored a few bytes after this long counts as unavailable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,14 +68,14 @@ impl Store {
         );
         let upsert = query(upsert).bind(&outage.process).bind(outage.kind.stored());
         let millis = i64::try_from(valid.as_millis()).unwrap_or(i64::MAX);
-        self.change(upsert.bind(&outage.problem).bind(millis)).await.map(drop)
+        self.execute_without_write_lock(upsert.bind(&outage.problem).bind(millis)).await.map(drop)
     }
 
     /// Withdraws a process's report, and removes reports that no longer count.
     pub async fn end_outage(&self, process: &str) -> Result<(), StoreError> {
         let clock = self.pool.clock();
         let delete = format!("DELETE FROM outage WHERE process = $1 OR until <= {clock}");
-        self.change(query(delete).bind(process)).await.map(drop)
+        self.execute_without_write_lock(query(delete).bind(process)).await.map(drop)
     }
 
     /// The outages that processes report now, by process.
@@ -87,14 +87,14 @@ impl Store {
              AND (process = '' OR process IN (SELECT name FROM process WHERE until > {clock})) ORDER BY process"
         );
         let rows = query(select).fetch_all(&self.pool).await?;
-        each(&rows, |(process, kind, problem): (_, String, _)| {
+        map_rows(&rows, |(process, kind, problem): (_, String, _)| {
             Ok(Outage { process, kind: OutageKind::from_stored(&kind)?, problem })
         })
     }
 
     /// Returns the started jobs that cannot store a round, each with a cause that any member may see.
     pub async fn stalled_jobs(&self) -> Result<BTreeMap<String, String>, StoreError> {
-        let (common, outages) = (self.obstacle().await, self.outages().await?);
+        let (common, outages) = (self.write_obstacle().await, self.outages().await?);
         if common.is_none() && outages.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -112,13 +112,17 @@ impl Store {
     pub async fn object_store_problem(&self) -> Option<StoreError> {
         let objects = self.objects.as_ref()?;
         let bytes = new_folder_name().ok()?.into_bytes();
-        let name = name_of(&bytes);
+        let name = object_name(&bytes);
         let silent = |_| {
             let problem = format!(
                 "no answer within {} s. Check the bucket's server and the network",
                 PROBE_TIMEOUT.as_secs()
             );
-            Err(StoreError::Objects { place: objects.place(), cause: FailureCause::Away, problem })
+            Err(StoreError::Objects {
+                place: objects.display_location(),
+                cause: FailureCause::Unreachable,
+                problem,
+            })
         };
         let write = async {
             self.confirm_objects(objects).await?;
@@ -149,14 +153,17 @@ mod tests {
                 let state = (job != "waits").then(|| (JobState::Training, String::new()));
                 store.commit(job, &Commit { state, ..Commit::default() }).await.unwrap();
                 let all = store.owners().await.unwrap();
-                store.claim(all.iter().find(|one| one.job == job).unwrap(), owner).await.unwrap();
+                store
+                    .claim_job(all.iter().find(|one| one.job == job).unwrap(), owner)
+                    .await
+                    .unwrap();
             }
             let stalled = async || Vec::from_iter(store.stalled_jobs().await.unwrap().into_keys());
             let (process, problem) = ("a".to_owned(), "s3://bucket: refused".to_owned());
             let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
             store.report_outage(&outage, LONG).await.unwrap();
             assert_eq!(store.outages().await.unwrap(), [], "it holds no lease");
-            store.join(&owners::tests::process("a"), LONG).await.unwrap();
+            store.acquire_lease(&owners::tests::process("a"), LONG).await.unwrap();
             assert_eq!(store.outages().await.unwrap(), std::slice::from_ref(&outage));
             let expected = if store.is_shared() { &["here"][..] } else { &["here", "there"] };
             assert_eq!(stalled().await, expected);

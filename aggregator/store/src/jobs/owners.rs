@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{Query, each, query, query_scalar};
+use crate::sql::{Query, map_rows, query, query_scalar};
 
 /// A process of the aggregator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,19 +44,29 @@ pub struct Ownership {
 
 impl Store {
     /// Grants a process a lease, replacing any earlier process of the same name.
-    pub async fn join(&self, process: &Process, lease: Duration) -> Result<(), StoreError> {
-        self.lease(process, lease, "").await.map(drop)
+    pub async fn acquire_lease(
+        &self,
+        process: &Process,
+        lease: Duration,
+    ) -> Result<(), StoreError> {
+        self.upsert_lease(process, lease, "").await.map(drop)
     }
 
     /// Extends a lease, even an expired one. Returns false if another process has joined under this name.
-    pub async fn renew(&self, process: &Process, lease: Duration) -> Result<bool, StoreError> {
-        self.lease(process, lease, "WHERE process.run = excluded.run").await
+    pub async fn renew_lease(
+        &self,
+        process: &Process,
+        lease: Duration,
+    ) -> Result<bool, StoreError> {
+        self.upsert_lease(process, lease, "WHERE process.run = excluded.run").await
     }
 
     /// Releases a lease, so that other processes can claim the jobs immediately.
-    pub async fn leave(&self, process: &Process) -> Result<(), StoreError> {
+    pub async fn release_lease(&self, process: &Process) -> Result<(), StoreError> {
         let delete = query("DELETE FROM process WHERE name = $1 AND run = $2");
-        self.change(delete.bind(&process.name).bind(process.run)).await.map(drop)
+        self.execute_without_write_lock(delete.bind(&process.name).bind(process.run))
+            .await
+            .map(drop)
     }
 
     /// Returns the processes with a valid lease, ordered by name.
@@ -67,7 +77,7 @@ impl Store {
             self.pool.clock()
         );
         let rows = query(select).fetch_all(&self.pool).await?;
-        each(&rows, |(name, run, is_alone, since, software, authority, release_key)| {
+        map_rows(&rows, |(name, run, is_alone, since, software, authority, release_key)| {
             Ok(Process { name, run, is_alone, since, software, authority, release_key })
         })
     }
@@ -77,14 +87,14 @@ impl Store {
         let select = "SELECT id, state, owner, term FROM job WHERE state IN ('waiting', 'training')
                       ORDER BY submitted_at, id";
         let rows = query(select).fetch_all(&self.pool).await?;
-        each(&rows, |(job, state, owner, term): (_, String, _, _)| {
+        map_rows(&rows, |(job, state, owner, term): (_, String, _, _)| {
             Ok(Ownership { job, has_begun: state == "training", owner, term })
         })
     }
 
     /// Claims a job and returns its new term. Returns `None` if the term has changed, another owner's lease is valid,
     /// or a step is being committed. It never blocks on a frozen process.
-    pub async fn claim(&self, seen: &Ownership, name: &str) -> Result<Option<i64>, StoreError> {
+    pub async fn claim_job(&self, seen: &Ownership, name: &str) -> Result<Option<i64>, StoreError> {
         let skip = if self.is_shared() { "FOR UPDATE SKIP LOCKED" } else { "" };
         let claim = format!(
             "UPDATE job SET owner = $1, term = term + 1
@@ -100,32 +110,40 @@ impl Store {
     }
 
     /// Releases a job if it is still in this term.
-    pub async fn give_up(&self, job: &str, term: i64) -> Result<(), StoreError> {
+    pub async fn release_job(&self, job: &str, term: i64) -> Result<(), StoreError> {
         let update = "UPDATE job SET owner = NULL, term = term + 1 WHERE id = $1 AND term = $2";
-        self.change(query(update).bind(job).bind(term)).await.map(drop)
+        self.execute_without_write_lock(query(update).bind(job).bind(term)).await.map(drop)
     }
 
     /// Executes a statement and returns whether a row changed. It skips the write lock, which a frozen process may hold
     /// for as long as a lease lasts.
-    pub(super) async fn change(&self, statement: Query) -> Result<bool, StoreError> {
+    pub(super) async fn execute_without_write_lock(
+        &self,
+        statement: Query,
+    ) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin_rows().await?;
         let done = statement.execute(&mut tx).await?;
         tx.commit().await.map(|()| done.rows_affected() > 0)
     }
 
-    async fn lease(&self, of: &Process, lease: Duration, only: &str) -> Result<bool, StoreError> {
+    async fn upsert_lease(
+        &self,
+        process: &Process,
+        lease: Duration,
+        condition: &str,
+    ) -> Result<bool, StoreError> {
         let upsert = format!(
             "INSERT INTO process (name, run, is_alone, since, software, authority, release_key, until)
              VALUES ($1, $2, $3, $4, $5, $6, $7, {} + $8)
              ON CONFLICT (name) DO UPDATE SET run = excluded.run, is_alone = excluded.is_alone,
                  since = excluded.since, software = excluded.software, authority = excluded.authority,
-                 release_key = excluded.release_key, until = excluded.until {only}",
+                 release_key = excluded.release_key, until = excluded.until {condition}",
             self.pool.clock()
         );
-        let upsert = query(upsert).bind(&of.name).bind(of.run).bind(of.is_alone);
-        let upsert = upsert.bind(of.since).bind(&of.software).bind(&of.authority);
+        let upsert = query(upsert).bind(&process.name).bind(process.run).bind(process.is_alone);
+        let upsert = upsert.bind(process.since).bind(&process.software).bind(&process.authority);
         let millis = i64::try_from(lease.as_millis()).unwrap_or(i64::MAX);
-        self.change(upsert.bind(&of.release_key).bind(millis)).await
+        self.execute_without_write_lock(upsert.bind(&process.release_key).bind(millis)).await
     }
 }
 
@@ -154,20 +172,20 @@ pub(crate) mod tests {
                 state: Some((JobState::Training, line.to_owned())),
                 ..Commit::default()
             };
-            store.join(&process("a"), LONG).await.unwrap();
-            assert_eq!(store.claim(&seen().await, "a").await.unwrap(), Some(1));
-            assert_eq!(store.claim(&seen().await, "b").await.unwrap(), None, "its lease holds");
-            assert!(store.renew(&process("a"), Duration::ZERO).await.unwrap());
-            assert_eq!(store.claim(&seen().await, "b").await.unwrap(), Some(2));
+            store.acquire_lease(&process("a"), LONG).await.unwrap();
+            assert_eq!(store.claim_job(&seen().await, "a").await.unwrap(), Some(1));
+            assert_eq!(store.claim_job(&seen().await, "b").await.unwrap(), None, "its lease holds");
+            assert!(store.renew_lease(&process("a"), Duration::ZERO).await.unwrap());
+            assert_eq!(store.claim_job(&seen().await, "b").await.unwrap(), Some(2));
             // The process renews its lease, but has lost its job.
-            assert!(store.renew(&process("a"), LONG).await.unwrap());
+            assert!(store.renew_lease(&process("a"), LONG).await.unwrap());
             let late = store.commit("j", &step(1, "late")).await;
             assert!(matches!(late, Err(StoreError::NotOwner(_))), "{late:?}");
-            store.give_up("j", 1).await.unwrap();
+            store.release_job("j", 1).await.unwrap();
             store.commit("j", &step(2, "new")).await.unwrap();
-            assert_eq!(store.record("j").await.unwrap(), ["new"]);
+            assert_eq!(store.job_log("j").await.unwrap(), ["new"]);
             assert_eq!(seen().await.owner.as_deref(), Some("b"));
-            store.give_up("j", 2).await.unwrap();
+            store.release_job("j", 2).await.unwrap();
             assert!(
                 store.commit("j", &Commit { term: Some(2), ..Commit::default() }).await.is_err()
             );
@@ -180,7 +198,7 @@ pub(crate) mod tests {
         on_both(async |store| {
             if store.is_shared() {
                 let frozen = store.pool.begin().await.unwrap();
-                store.join(&process("a"), LONG).await.unwrap();
+                store.acquire_lease(&process("a"), LONG).await.unwrap();
                 // If that call had waited for the lock, the server would have aborted this transaction.
                 frozen.commit().await.unwrap();
             }
@@ -196,7 +214,8 @@ pub(crate) mod tests {
             let seen = store.owners().await.unwrap().remove(0);
             for name in 0..40 {
                 let (store, seen) = (store.clone(), seen.clone());
-                takers.spawn(async move { store.claim(&seen, &name.to_string()).await.unwrap() });
+                takers
+                    .spawn(async move { store.claim_job(&seen, &name.to_string()).await.unwrap() });
             }
             assert_eq!(takers.join_all().await.into_iter().flatten().collect::<Vec<_>>(), [1]);
         })
@@ -208,12 +227,12 @@ pub(crate) mod tests {
         on_both(async |store| {
             let (before, again) = (process("a"), Process { run: 2, ..process("a") });
             for process in [&before, &again] {
-                store.join(process, LONG).await.unwrap();
+                store.acquire_lease(process, LONG).await.unwrap();
             }
-            assert!(!store.renew(&before, LONG).await.unwrap());
-            store.leave(&before).await.unwrap();
+            assert!(!store.renew_lease(&before, LONG).await.unwrap());
+            store.release_lease(&before).await.unwrap();
             assert_eq!(store.processes().await.unwrap(), std::slice::from_ref(&again));
-            store.leave(&again).await.unwrap();
+            store.release_lease(&again).await.unwrap();
             assert_eq!(store.processes().await.unwrap(), []);
         })
         .await;

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
-use crate::sql::{each, query, query_scalar};
+use crate::sql::{map_rows, query, query_scalar};
 
 /// Selects unfinished jobs in queue order. The `state` condition must match the partial index; otherwise each poll
 /// reads every job.
@@ -17,7 +17,7 @@ const QUEUE: &str =
 
 /// An unfinished job in the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Queued {
+pub struct QueuedJob {
     /// Its identifier.
     pub id: String,
     /// Waiting or training.
@@ -36,13 +36,13 @@ pub struct Queued {
 
 impl Store {
     /// Returns the unfinished jobs in queue order. This is cheap enough to poll.
-    pub async fn queue(&self) -> Result<Vec<Queued>, StoreError> {
+    pub async fn queue(&self) -> Result<Vec<QueuedJob>, StoreError> {
         let rows = query(QUEUE).fetch_all(&self.pool).await?;
-        each(
+        map_rows(
             &rows,
             |(id, state, held, place, submitter, submitted_at): (_, String, _, i64, _, _)| {
                 let (state, first) = (state.parse()?, place < 0);
-                Ok(Queued { id, state, held, first, submitter, place, submitted_at })
+                Ok(QueuedJob { id, state, held, first, submitter, place, submitted_at })
             },
         )
     }
@@ -90,7 +90,7 @@ impl Store {
     }
 
     /// Returns the identifiers of retired jobs.
-    pub async fn retired(&self) -> Result<Vec<String>, StoreError> {
+    pub async fn retired_jobs(&self) -> Result<Vec<String>, StoreError> {
         query_scalar("SELECT job FROM arrangement WHERE retired_at IS NOT NULL")
             .fetch_all(&self.pool)
             .await
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(order().await, [job("b", false), job("a", false)]);
         assert!(!store.hold("c", true).await.unwrap(), "it is over");
         assert!(store.retire("c", 9).await.unwrap());
-        assert_eq!(store.retired().await.unwrap(), ["c"]);
+        assert_eq!(store.retired_jobs().await.unwrap(), ["c"]);
         assert!(store.job("c").await.unwrap().is_some(), "nothing is deleted");
     }
 

@@ -4,7 +4,7 @@
 
 use crate::Store;
 use crate::model::{JobState, StoreError};
-use crate::sql::{each, query, query_as};
+use crate::sql::{map_rows, query, query_as};
 
 /// Selects all jobs, newest first. Insertion order breaks ties within one second.
 const LISTED: &str =
@@ -46,9 +46,9 @@ pub struct ListedJob {
 
 impl Store {
     /// All jobs, the newest first.
-    pub async fn listed(&self) -> Result<Vec<ListedJob>, StoreError> {
+    pub async fn list_jobs(&self) -> Result<Vec<ListedJob>, StoreError> {
         let rows = query(LISTED).fetch_all(&self.pool).await?;
-        each(
+        map_rows(
             &rows,
             |(id, name, submitter, submitted_at, state, dataset, purpose, retired, project)| {
                 let (state, topic) = (String::as_str(&state).parse()?, Topic { dataset, purpose });
@@ -58,10 +58,13 @@ impl Store {
     }
 
     /// Returns the identifier and specification of up to `limit` jobs without a stored topic.
-    pub async fn without_topic(&self, most: u32) -> Result<Vec<(String, String)>, StoreError> {
+    pub async fn jobs_without_topic(
+        &self,
+        limit: u32,
+    ) -> Result<Vec<(String, String)>, StoreError> {
         let select =
             "SELECT id, specification FROM job WHERE id NOT IN (SELECT job FROM topic) LIMIT $1";
-        query_as(select).bind(most).fetch_all(&self.pool).await
+        query_as(select).bind(limit).fetch_all(&self.pool).await
     }
 
     /// Stores the topics of these jobs.
@@ -89,16 +92,16 @@ mod tests {
             store.submit(id, "toy", "spec", "local", at, None).await.unwrap();
         }
         let topic = Topic { dataset: "flights".to_owned(), purpose: "How many?".to_owned() };
-        assert_eq!(store.without_topic(9).await.unwrap().len(), 4);
+        assert_eq!(store.jobs_without_topic(9).await.unwrap().len(), 4);
         store.put_topics(&[("z".to_owned(), topic.clone())]).await.unwrap();
-        let mut left = store.without_topic(9).await.unwrap();
+        let mut left = store.jobs_without_topic(9).await.unwrap();
         left.sort();
         assert_eq!(left[0], ("a".to_owned(), "spec".to_owned()));
-        assert_eq!((left.len(), store.without_topic(2).await.unwrap().len()), (3, 2));
+        assert_eq!((left.len(), store.jobs_without_topic(2).await.unwrap().len()), (3, 2));
         let over = Some((JobState::Done, String::new()));
         store.commit("a", &crate::Commit { state: over, ..Default::default() }).await.unwrap();
         store.retire("a", 5).await.unwrap();
-        let listed = store.listed().await.unwrap();
+        let listed = store.list_jobs().await.unwrap();
         let ids: Vec<_> = listed.iter().map(|job| job.id.as_str()).collect();
         assert_eq!(ids, ["c", "z", "a", "b"]);
         assert_eq!((&listed[1].topic, listed[2].retired, listed[3].retired), (&topic, true, false));

@@ -2,7 +2,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{each, query};
+use crate::sql::{map_rows, query};
 
 const CREATE: &str =
     "INSERT INTO mail_setting (member) VALUES ($1) ON CONFLICT (member) DO NOTHING";
@@ -29,7 +29,7 @@ impl Store {
              FROM mail_setting WHERE member = $1";
         let rows = query(select).bind(member).fetch_all(&self.pool).await?;
         let mut found =
-            each(&rows, |(wants_mail, address, pending_address, pending_since, code)| {
+            map_rows(&rows, |(wants_mail, address, pending_address, pending_since, code)| {
                 let has_code = Option::<Vec<u8>>::is_some(&code);
                 Ok(MailSetting { wants_mail, address, pending_address, pending_since, has_code })
             })?;

@@ -7,7 +7,7 @@ mod mail_settings;
 pub use self::mail_settings::MailSetting;
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{Transaction, array, each, query, query_scalar};
+use crate::sql::{Transaction, array, map_rows, query, query_scalar};
 
 /// Notifications that are kept for each person.
 pub const MAX_NOTIFICATIONS: u32 = 200;
@@ -69,7 +69,7 @@ impl Store {
         let answers = "SELECT study, submitter, agency, answer
              FROM study_answer JOIN study ON study.hash = study_answer.study WHERE notified = 0 LIMIT $1";
         let answers = query(answers).bind(BATCH).fetch_all(&self.pool).await?;
-        let mut events = each(&answers, |(study, submitter, agency, answer)| {
+        let mut events = map_rows(&answers, |(study, submitter, agency, answer)| {
             let study = array(study, "study_answer.study")?;
             Ok(Event::StudyAnswered { study, submitter, agency, answer })
         })?;
@@ -77,7 +77,7 @@ impl Store {
             "SELECT id, submitter FROM job WHERE end_notified = 0 AND state IN ('done', 'failed')
              ORDER BY submitted_at, id LIMIT $1";
         let jobs = query(jobs).bind(BATCH).fetch_all(&self.pool).await?;
-        events.extend(each(&jobs, |(job, submitter)| Ok(Event::JobEnded { job, submitter }))?);
+        events.extend(map_rows(&jobs, |(job, submitter)| Ok(Event::JobEnded { job, submitter }))?);
         Ok(events)
     }
 
@@ -119,20 +119,23 @@ impl Store {
             "SELECT id, member, at, kind, subject, project, agency, dataset, text, mail_due
              FROM notification WHERE member = $1 ORDER BY at DESC, id";
         let rows = query(select).bind(member).fetch_all(&self.pool).await?;
-        each(&rows, |(id, member, at, kind, subject, project, agency, dataset, text, mail_due)| {
-            Ok(Notification {
-                id,
-                member,
-                at,
-                kind,
-                subject,
-                project,
-                agency,
-                dataset,
-                text,
-                mail_due,
-            })
-        })
+        map_rows(
+            &rows,
+            |(id, member, at, kind, subject, project, agency, dataset, text, mail_due)| {
+                Ok(Notification {
+                    id,
+                    member,
+                    at,
+                    kind,
+                    subject,
+                    project,
+                    agency,
+                    dataset,
+                    text,
+                    mail_due,
+                })
+            },
+        )
     }
 
     /// The people for whom a notification or a confirmation code has yet to be mailed.

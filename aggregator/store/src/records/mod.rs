@@ -2,49 +2,49 @@
 //!
 //! Entries are opaque to this module.
 
-pub mod occasions;
-pub(crate) mod places;
+pub(crate) mod cursors;
+pub mod pending_events;
 
 use std::time::Duration;
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::records::occasions::Occasion;
+use crate::records::pending_events::PendingEvent;
 use crate::sql::{query, query_scalar};
 
 /// Maximum checks, one second apart, of whether an entry with an unconfirmed commit was stored.
-const ASKED: u32 = 10;
+const MAX_COMMIT_CHECKS: u32 = 10;
 
 impl Store {
     /// Returns a job log's entries in order.
-    pub async fn record(&self, job: &str) -> Result<Vec<String>, StoreError> {
+    pub async fn job_log(&self, job: &str) -> Result<Vec<String>, StoreError> {
         let select = "SELECT line FROM record WHERE job = $1 ORDER BY sequence";
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
     /// Appends an entry to the audit log under the write lock, unless its event is already logged. `make` receives the
     /// last entry and returns the next with its sequence number.
-    pub async fn append_own(
+    pub async fn append_audit_entry(
         &self,
-        occasion: Option<&Occasion>,
+        event: Option<&PendingEvent>,
         make: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
     ) -> Result<(), StoreError> {
-        self.append(occasion, make).await.map_err(|error| error.in_folder(&self.folder))
+        self.append(event, make).await.map_err(|error| error.in_folder(&self.folder))
     }
 
     /// Returns the audit log's entries in order.
-    pub async fn own_record(&self) -> Result<Vec<String>, StoreError> {
+    pub async fn audit_log(&self) -> Result<Vec<String>, StoreError> {
         query_scalar("SELECT line FROM own_record ORDER BY sequence").fetch_all(&self.pool).await
     }
 
     async fn append(
         &self,
-        occasion: Option<&Occasion>,
+        event: Option<&PendingEvent>,
         make: impl FnOnce(Option<&str>) -> Result<(u64, String), StoreError> + Send,
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        if let Some(occasion) = occasion
-            && !occasion.mark(&mut tx).await?
+        if let Some(event) = event
+            && !event.mark(&mut tx).await?
         {
             return tx.commit().await;
         }
@@ -56,9 +56,9 @@ impl Store {
         insert.bind(sequence).bind(&line).execute(&mut tx).await?;
         let done = tx.commit().await;
         // Check whether the commit succeeded, because a retry would log the event twice.
-        if matches!(done, Err(StoreError::AnswerLost { .. })) {
-            for _ in 0..ASKED {
-                match self.own_line(sequence).await {
+        if matches!(done, Err(StoreError::CommitUnconfirmed { .. })) {
+            for _ in 0..MAX_COMMIT_CHECKS {
+                match self.audit_entry(sequence).await {
                     Ok(found) if found.as_ref() == Some(&line) => return Ok(()),
                     Ok(_) => break,
                     Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
@@ -69,7 +69,7 @@ impl Store {
     }
 
     /// Reads an audit log entry after any concurrent writer has finished.
-    async fn own_line(&self, sequence: i64) -> Result<Option<String>, StoreError> {
+    async fn audit_entry(&self, sequence: i64) -> Result<Option<String>, StoreError> {
         let mut tx = self.pool.begin().await?;
         let select = query_scalar("SELECT line FROM own_record WHERE sequence = $1");
         select.bind(sequence).fetch_optional(&mut tx).await

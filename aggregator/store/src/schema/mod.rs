@@ -8,7 +8,7 @@ mod server;
 use sqlx::migrate::Migrator;
 use tributary_daemon::database;
 
-pub(crate) use server::of_server;
+pub(crate) use server::postgres_migrator;
 
 /// Number, name and SQL of each migration in `migrations/`. A released migration never changes.
 pub(crate) const STEPS: &[(i64, &str, &str)] = &[
@@ -44,6 +44,6 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (240, "person details", include_str!("../../migrations/0240_person_details.sql")),
 ];
 
-pub(crate) fn of_file() -> Migrator {
+pub(crate) fn sqlite_migrator() -> Migrator {
     database::migrator(STEPS)
 }

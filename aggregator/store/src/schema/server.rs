@@ -12,10 +12,12 @@ const BASE: (i64, &str, &str) = (98, "base", include_str!("base.sql"));
 const TYPES: [(&str, &str); 3] =
     [(" TEXT", " TEXT COLLATE \"C\""), (" BLOB", " BYTEA"), (" INTEGER", " BIGINT")];
 
-pub(crate) fn of_server() -> Migrator {
+pub(crate) fn postgres_migrator() -> Migrator {
     let steps = [&BASE].into_iter().chain(STEPS.iter().filter(|step| step.0 > BASE.0));
     let steps = steps.map(|(number, name, statements)| {
-        let typed = |text: String, (written, meant): (&str, &str)| text.replace(written, meant);
+        let typed = |text: String, (sqlite_type, postgres_type): (&str, &str)| {
+            text.replace(sqlite_type, postgres_type)
+        };
         let statements = TYPES.into_iter().fold((*statements).to_owned(), typed);
         let statements = AssertSqlSafe(statements).into_sql_str();
         Migration::new(*number, (*name).into(), MigrationType::Simple, statements, false)

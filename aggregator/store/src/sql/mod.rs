@@ -15,14 +15,14 @@ mod value;
 use std::borrow::Cow;
 use std::pin::Pin;
 
-pub(crate) use pool::{On, Pool, Transaction};
-pub(crate) use row::{FromRow, Row, array, each};
+pub(crate) use pool::{Pool, QueryTarget, Transaction};
+pub(crate) use row::{FromRow, Row, array, map_rows};
 pub(crate) use value::{FromValue, ToValue, Value};
 
 use crate::model::StoreError;
 
 /// The boxed future of a database operation.
-pub(crate) type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
+pub(crate) type DbFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
 /// A statement with its values, whose rows become `T`.
 #[must_use]
@@ -32,7 +32,7 @@ pub(crate) struct Query<T = Row> {
 }
 
 /// The number of rows that a statement changed.
-pub(crate) struct Done(u64);
+pub(crate) struct RowsAffected(u64);
 
 /// SQL text with its bound values.
 struct Statement {
@@ -44,7 +44,7 @@ struct Statement {
 
 /// A statement's result: its rows if requested, and otherwise the number of changed rows.
 #[derive(Default)]
-struct Answer {
+struct StatementResult {
     rows: Vec<Row>,
     changed: u64,
 }
@@ -83,29 +83,32 @@ impl<T> Query<T> {
 }
 
 impl<T: Send + 'static> Query<T> {
-    pub(crate) fn execute<'a>(self, on: impl Into<On<'a>>) -> Pending<'a, Done> {
+    pub(crate) fn execute<'a>(self, on: impl Into<QueryTarget<'a>>) -> DbFuture<'a, RowsAffected> {
         let answer = on.into().run(Statement { wants_rows: false, ..self.statement });
-        Box::pin(async move { Ok(Done(answer.await?.changed)) })
+        Box::pin(async move { Ok(RowsAffected(answer.await?.changed)) })
     }
 
-    pub(crate) fn fetch_all<'a>(self, on: impl Into<On<'a>>) -> Pending<'a, Vec<T>> {
+    pub(crate) fn fetch_all<'a>(self, on: impl Into<QueryTarget<'a>>) -> DbFuture<'a, Vec<T>> {
         let (answer, read) = (on.into().run(self.statement), self.read);
         Box::pin(async move { answer.await?.rows.into_iter().map(read).collect() })
     }
 
     /// Returns the first row, if any. All rows are fetched, so the result should be small.
-    pub(crate) fn fetch_optional<'a>(self, on: impl Into<On<'a>>) -> Pending<'a, Option<T>> {
+    pub(crate) fn fetch_optional<'a>(
+        self,
+        on: impl Into<QueryTarget<'a>>,
+    ) -> DbFuture<'a, Option<T>> {
         let rows = self.fetch_all(on);
         Box::pin(async move { Ok(rows.await?.into_iter().next()) })
     }
 
-    pub(crate) fn fetch_one<'a>(self, on: impl Into<On<'a>>) -> Pending<'a, T> {
+    pub(crate) fn fetch_one<'a>(self, on: impl Into<QueryTarget<'a>>) -> DbFuture<'a, T> {
         let row = self.fetch_optional(on);
         Box::pin(async move { row.await?.ok_or(StoreError::Database(sqlx::Error::RowNotFound)) })
     }
 }
 
-impl Done {
+impl RowsAffected {
     pub(crate) fn rows_affected(&self) -> u64 {
         self.0
     }

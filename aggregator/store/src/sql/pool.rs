@@ -9,7 +9,7 @@ use std::sync::Arc;
 use sqlx::{Sqlite, SqlitePool};
 
 use super::postgres::{self, Begin};
-use super::{Answer, Pending, Statement, sqlite};
+use super::{DbFuture, Statement, StatementResult, sqlite};
 use crate::model::StoreError;
 
 /// The connections of one process.
@@ -22,30 +22,30 @@ pub(crate) enum Pool {
 /// A transaction, rolled back when dropped. PostgreSQL aborts a write transaction that is idle for ten seconds.
 pub(crate) enum Transaction {
     Sqlite(sqlx::Transaction<'static, Sqlite>),
-    Postgres(postgres::Lent),
+    Postgres(postgres::ConnectionGuard),
 }
 
 /// The pool or transaction on which a statement runs.
-pub(crate) enum On<'a> {
+pub(crate) enum QueryTarget<'a> {
     Pool(&'a Pool),
     Transaction(&'a mut Transaction),
 }
 
 impl Pool {
     /// Begins a transaction that takes the write lock immediately, so that it cannot fail on the lock midway.
-    pub(crate) fn begin(&self) -> Pending<'_, Transaction> {
+    pub(crate) fn begin(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(Begin::Locked)
     }
 
     /// Begins a write transaction that uses only row locks on PostgreSQL. It must start with an `UPDATE` of the row
     /// that guards its changes, such as the job's row for a step. That row stays locked until the end, which takes many
     /// seconds for a large model.
-    pub(crate) fn begin_rows(&self) -> Pending<'_, Transaction> {
+    pub(crate) fn begin_rows(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(Begin::Rows)
     }
 
     /// Begins a read-only snapshot transaction, which blocks no writer.
-    pub(crate) fn begin_reading(&self) -> Pending<'_, Transaction> {
+    pub(crate) fn begin_reading(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(Begin::Reading)
     }
 
@@ -72,7 +72,7 @@ impl Pool {
         }
     }
 
-    fn begin_as(&self, how: Begin) -> Pending<'_, Transaction> {
+    fn begin_as(&self, how: Begin) -> DbFuture<'_, Transaction> {
         Box::pin(async move {
             Ok(match (self, how) {
                 (Self::Sqlite(pool), Begin::Reading) => Transaction::Sqlite(pool.begin().await?),
@@ -87,8 +87,8 @@ impl Pool {
 
 impl Transaction {
     /// # Errors
-    /// Only after [`StoreError::AnswerLost`] may the transaction have been committed.
-    pub(crate) fn commit(self) -> Pending<'static, ()> {
+    /// Only after [`StoreError::CommitUnconfirmed`] may the transaction have been committed.
+    pub(crate) fn commit(self) -> DbFuture<'static, ()> {
         Box::pin(async move {
             match self {
                 Self::Sqlite(tx) => tx.commit().await.map_err(StoreError::from),
@@ -98,29 +98,31 @@ impl Transaction {
     }
 }
 
-impl<'a> On<'a> {
-    pub(super) fn run(self, statement: Statement) -> Pending<'a, Answer> {
+impl<'a> QueryTarget<'a> {
+    pub(super) fn run(self, statement: Statement) -> DbFuture<'a, StatementResult> {
         Box::pin(async move {
             match self {
-                On::Pool(Pool::Sqlite(pool)) => {
+                QueryTarget::Pool(Pool::Sqlite(pool)) => {
                     let mut connection = pool.acquire().await?;
                     Ok(sqlite::run(&mut connection, statement).await?)
                 }
-                On::Pool(Pool::Postgres(server)) => server.run(statement).await,
-                On::Transaction(Transaction::Sqlite(tx)) => Ok(sqlite::run(tx, statement).await?),
-                On::Transaction(Transaction::Postgres(tx)) => tx.run(statement).await,
+                QueryTarget::Pool(Pool::Postgres(server)) => server.run(statement).await,
+                QueryTarget::Transaction(Transaction::Sqlite(tx)) => {
+                    Ok(sqlite::run(tx, statement).await?)
+                }
+                QueryTarget::Transaction(Transaction::Postgres(tx)) => tx.run(statement).await,
             }
         })
     }
 }
 
-impl<'a> From<&'a Pool> for On<'a> {
+impl<'a> From<&'a Pool> for QueryTarget<'a> {
     fn from(pool: &'a Pool) -> Self {
         Self::Pool(pool)
     }
 }
 
-impl<'a> From<&'a mut Transaction> for On<'a> {
+impl<'a> From<&'a mut Transaction> for QueryTarget<'a> {
     fn from(tx: &'a mut Transaction) -> Self {
         Self::Transaction(tx)
     }

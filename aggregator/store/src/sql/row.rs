@@ -74,7 +74,7 @@ macro_rules! from_row {
 from_row!(A B C D E F G H I J K L);
 
 /// Decodes each row as a tuple and maps it with `make`.
-pub(crate) fn each<C: FromRow, T>(
+pub(crate) fn map_rows<C: FromRow, T>(
     rows: &[Row],
     make: impl Fn(C) -> Result<T, StoreError>,
 ) -> Result<Vec<T>, StoreError> {

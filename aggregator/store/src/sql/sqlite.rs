@@ -11,10 +11,10 @@ use sqlx::sqlite::{
 };
 use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as _};
 
-use super::{Answer, Row, Statement, Value};
+use super::{Row, Statement, StatementResult, Value};
 
 /// Maximum wait for another process's write. One step of the largest model writes several gigabytes.
-const PATIENCE: Duration = Duration::from_secs(120);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn options(path: &Path) -> SqliteConnectOptions {
     SqliteConnectOptions::new()
@@ -23,7 +23,7 @@ pub(crate) fn options(path: &Path) -> SqliteConnectOptions {
         .journal_mode(SqliteJournalMode::Wal)
         .synchronous(SqliteSynchronous::Full)
         .foreign_keys(true)
-        .busy_timeout(PATIENCE)
+        .busy_timeout(BUSY_TIMEOUT)
 }
 
 pub(crate) async fn open(options: SqliteConnectOptions) -> Result<SqlitePool, sqlx::Error> {
@@ -50,7 +50,7 @@ pub(crate) async fn open_scratch(path: &Path) -> Result<SqlitePool, sqlx::Error>
 pub(super) async fn run(
     on: &mut SqliteConnection,
     statement: Statement,
-) -> Result<Answer, sqlx::Error> {
+) -> Result<StatementResult, sqlx::Error> {
     let mut query = sqlx::query(AssertSqlSafe(statement.text));
     for value in statement.values {
         query = match value {
@@ -59,7 +59,7 @@ pub(super) async fn run(
             Value::Bytes(bytes) => query.bind(bytes),
         };
     }
-    let mut answer = Answer::default();
+    let mut answer = StatementResult::default();
     if statement.wants_rows {
         answer.rows = query.fetch_all(on).await?.into_iter().map(Row::Sqlite).collect();
     } else {

@@ -12,7 +12,7 @@ use crate::sql::{Pool, query, query_as, query_scalar};
 
 /// The federation, by public key, whose state a database may hold.
 #[derive(Clone, Copy)]
-pub(super) enum Expected<'a> {
+pub(super) enum ExpectedFederation<'a> {
     /// Any federation, because an SQLite file belongs to its data directory.
     Any,
     Own(&'a [u8; 32]),
@@ -22,7 +22,10 @@ pub(super) enum Expected<'a> {
 
 impl Store {
     /// Checks and migrates the database. A rejected database is closed unchanged.
-    pub(super) async fn admitted(self, expected: Expected<'_>) -> Result<Self, StoreError> {
+    pub(super) async fn check_and_migrate(
+        self,
+        expected: ExpectedFederation<'_>,
+    ) -> Result<Self, StoreError> {
         let migrated = self.migrate(expected).await;
         if migrated.is_err() {
             self.close().await;
@@ -31,19 +34,22 @@ impl Store {
     }
 
     /// Checks the federation and the moved mark, without changing anything.
-    pub(super) async fn check(&self, expected: Expected<'_>) -> Result<(), StoreError> {
+    pub(super) async fn check(&self, expected: ExpectedFederation<'_>) -> Result<(), StoreError> {
         self.check_federation(expected).await?;
         let Some((destination, at)) = self.moved().await? else { return Ok(()) };
         let at =
             OffsetDateTime::from_unix_timestamp(at).ok().and_then(|at| at.format(&Rfc3339).ok());
-        Err(self.unfit(format!(
+        Err(self.unsuitable(format!(
             "its state has moved to {destination} at {}: name that under [store] in aggregator.toml. To continue \
              from here instead, and lose all that was done there, revocations too: `aggregator store reopen`",
             at.unwrap_or_default()
         )))
     }
 
-    pub(super) async fn check_federation(&self, expected: Expected<'_>) -> Result<(), StoreError> {
+    pub(super) async fn check_federation(
+        &self,
+        expected: ExpectedFederation<'_>,
+    ) -> Result<(), StoreError> {
         let known = match self.has_table("federation").await? {
             true => {
                 let known = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
@@ -52,11 +58,13 @@ impl Store {
             false => None,
         };
         match (expected, known) {
-            (Expected::Own(_), None) => Err(StoreError::NoState(self.name())),
-            (Expected::Own(key) | Expected::OwnOrNone(key), Some(known)) if known != *key => {
+            (ExpectedFederation::Own(_), None) => Err(StoreError::NoState(self.name())),
+            (ExpectedFederation::Own(key) | ExpectedFederation::OwnOrNone(key), Some(known))
+                if known != *key =>
+            {
                 Err(StoreError::OtherFederation(self.name()))
             }
-            (Expected::Empty, Some(_)) => Err(self.not_empty()),
+            (ExpectedFederation::Empty, Some(_)) => Err(self.not_empty()),
             _ => Ok(()),
         }
     }
@@ -64,7 +72,7 @@ impl Store {
     /// Clears the moved mark, closes the store, and returns the former destination.
     pub(super) async fn unmark_moved(
         self,
-        expected: Expected<'_>,
+        expected: ExpectedFederation<'_>,
     ) -> Result<Option<String>, StoreError> {
         self.check_federation(expected).await?;
         let moved = self.moved().await?;
@@ -76,19 +84,19 @@ impl Store {
     }
 
     pub(crate) fn not_empty(&self) -> StoreError {
-        self.unfit("it is not empty, and nothing was changed. Name a new database".to_owned())
+        self.unsuitable("it is not empty, and nothing was changed. Name a new database".to_owned())
     }
 
-    pub(crate) fn unfit(&self, problem: String) -> StoreError {
-        StoreError::Unfit { database: self.name(), problem }
+    pub(crate) fn unsuitable(&self, problem: String) -> StoreError {
+        StoreError::Unsuitable { database: self.name(), problem }
     }
 
-    async fn migrate(&self, expected: Expected<'_>) -> Result<(), StoreError> {
+    async fn migrate(&self, expected: ExpectedFederation<'_>) -> Result<(), StoreError> {
         self.check(expected).await?;
         self.refuse_older_processes().await?;
         match &self.pool {
-            Pool::Sqlite(pool) => Ok(schema::of_file().run(pool).await?),
-            Pool::Postgres(server) => server.migrate(schema::of_server()).await,
+            Pool::Sqlite(pool) => Ok(schema::sqlite_migrator().run(pool).await?),
+            Pool::Postgres(server) => server.migrate(schema::postgres_migrator()).await,
         }
     }
 
@@ -111,13 +119,14 @@ impl Store {
         );
         // Read leases first: a process of this version migrates before it takes a lease.
         let serving = query_scalar::<String>(serving).fetch_all(&self.pool).await?;
-        let taken = query_scalar::<i64>("SELECT version FROM _sqlx_migrations");
-        let taken = taken.fetch_all(&self.pool).await?;
-        let steps = if self.is_shared() { schema::of_server() } else { schema::of_file() };
-        if serving.is_empty() || steps.iter().all(|step| taken.contains(&step.version)) {
+        let applied = query_scalar::<i64>("SELECT version FROM _sqlx_migrations");
+        let applied = applied.fetch_all(&self.pool).await?;
+        let steps =
+            if self.is_shared() { schema::postgres_migrator() } else { schema::sqlite_migrator() };
+        if serving.is_empty() || steps.iter().all(|step| applied.contains(&step.version)) {
             return Ok(());
         }
-        Err(self.unfit(format!(
+        Err(self.unsuitable(format!(
             "this program would change its schema while an older one serves it: {}. Stop that first, or use the \
              older program. Nothing was changed",
             serving.join(", ")
@@ -177,14 +186,14 @@ mod tests {
     #[tokio::test]
     async fn the_schema_does_not_change_under_an_older_process() {
         on_both(async |store| {
-            store.join(&process("first:7400"), LONG).await.unwrap();
-            store.migrate(Expected::Any).await.unwrap();
+            store.acquire_lease(&process("first:7400"), LONG).await.unwrap();
+            store.migrate(ExpectedFederation::Any).await.unwrap();
             make_older(&store).await;
-            let said = store.migrate(Expected::Any).await.unwrap_err().to_string();
+            let said = store.migrate(ExpectedFederation::Any).await.unwrap_err().to_string();
             assert!(said.contains("an older one serves it: first:7400"), "{said}");
             assert!(!store.has_table("object").await.unwrap());
-            store.leave(&process("first:7400")).await.unwrap();
-            store.migrate(Expected::Any).await.unwrap();
+            store.release_lease(&process("first:7400")).await.unwrap();
+            store.migrate(ExpectedFederation::Any).await.unwrap();
             assert!(store.has_table("object").await.unwrap());
         })
         .await;

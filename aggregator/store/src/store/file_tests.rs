@@ -10,7 +10,7 @@ use crate::{CertifiedState, Commit, JobState, schema};
 async fn a_large_value_is_written_in_pieces_and_what_is_replaced_leaves_none() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
-    let store = Store { piece: 4, ..Store::open(&path).await.unwrap() };
+    let store = Store { piece_size: 4, ..Store::open(&path).await.unwrap() };
     store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
     let value = |length: u8| (0..length).collect::<Vec<u8>>();
     for (round, length) in (0_u32..).zip([0_u8, 3, 4, 5, 8, 30, 9, 1]) {
@@ -67,7 +67,7 @@ async fn everything_is_there_after_reopening() {
     store.commit("j", &commit).await.unwrap();
     store.close().await;
     let again = Store::open(&path).await.unwrap();
-    assert_eq!(again.record("j").await.unwrap(), ["line"]);
+    assert_eq!(again.job_log("j").await.unwrap(), ["line"]);
 }
 
 #[tokio::test]
@@ -83,11 +83,11 @@ async fn a_copy_is_whole_while_others_write() {
         }
     });
     let copy = dir.path().join("copy.db");
-    while store.record("j").await.unwrap().len() < 20 {}
+    while store.job_log("j").await.unwrap().len() < 20 {}
     store.snapshot(&copy).await.unwrap();
     writes.await.unwrap();
     assert!(store.snapshot(&copy).await.is_err(), "nothing is overwritten");
-    let copied = Store::open(&copy).await.unwrap().record("j").await.unwrap();
+    let copied = Store::open(&copy).await.unwrap().job_log("j").await.unwrap();
     assert!((20..=200).contains(&copied.len()), "{}", copied.len());
     for (i, line) in copied.iter().enumerate() {
         assert_eq!(*line, format!("line {i}"), "a record without a gap");
@@ -122,10 +122,10 @@ async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything
     let job = store.job("j").await.unwrap().unwrap();
     assert_eq!((job.state, job.submitter.as_str()), (JobState::Training, "local"));
     assert_eq!(job.from_job, None);
-    assert_eq!(store.record("j").await.unwrap(), ["line 0"]);
+    assert_eq!(store.job_log("j").await.unwrap(), ["line 0"]);
     assert_eq!(store.sums("j").await.unwrap(), [(0, vec![3])]);
     assert_eq!(store.state("j").await.unwrap().unwrap().certificate, [5]);
-    assert_eq!(store.own_record().await.unwrap(), [""; 0]);
+    assert_eq!(store.audit_log().await.unwrap(), [""; 0]);
 }
 
 #[tokio::test]

@@ -11,22 +11,22 @@ use std::sync::Arc;
 
 use tributary_daemon::data_dir::disk::{self, DiskCause};
 
-use self::admission::Expected;
+use self::admission::ExpectedFederation;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 use crate::sql::postgres::{Connections, Server};
 use crate::sql::{Pool, query, query_scalar, sqlite};
 use crate::values::objects::Objects;
-use crate::values::piecewise::PIECE;
+use crate::values::piecewise::MAX_PIECE_BYTES;
 
 /// The aggregator's durable state. Each call is one transaction: durable when it returns `Ok`, and without effect when
-/// it returns `Err`, except for [`StoreError::AnswerLost`].
+/// it returns `Err`, except for [`StoreError::CommitUnconfirmed`].
 #[derive(Debug, Clone)]
 pub struct Store {
     pub(crate) pool: Pool,
     pub(crate) folder: PathBuf,
     /// Maximum size of one piece of a large value, in bytes.
-    pub(crate) piece: usize,
+    pub(crate) piece_size: usize,
     /// The object store for large values. Without one, they are stored in the database.
     pub(crate) objects: Option<Objects>,
 }
@@ -38,9 +38,10 @@ impl Store {
     /// If the file cannot be opened, its schema is newer than this software, its state has moved, or an older program
     /// serves it.
     pub async fn open(path: &Path) -> Result<Self, StoreError> {
-        let first = Self::on_file(path).await?.admitted(Expected::Any).await?;
+        let first =
+            Self::open_unchecked(path).await?.check_and_migrate(ExpectedFederation::Any).await?;
         // Reconnect, because a connection that saw the old schema would expand `SELECT *` to the old columns.
-        let fresh = Self::on_file(path).await;
+        let fresh = Self::open_unchecked(path).await;
         first.close().await;
         fresh
     }
@@ -56,7 +57,10 @@ impl Store {
         folder: &Path,
         signing_key: &[u8; 32],
     ) -> Result<Self, StoreError> {
-        Self::on_server(server, folder).await?.admitted(Expected::Own(signing_key)).await
+        Self::connect_unchecked(server, folder)
+            .await?
+            .check_and_migrate(ExpectedFederation::Own(signing_key))
+            .await
     }
 
     /// As [`Store::connect`]; an empty database becomes this federation's.
@@ -68,13 +72,13 @@ impl Store {
         folder: &Path,
         signing_key: &[u8; 32],
     ) -> Result<Self, StoreError> {
-        let store = Self::on_server(server, folder).await?;
-        let store = store.admitted(Expected::OwnOrNone(signing_key)).await?;
+        let store = Self::connect_unchecked(server, folder).await?;
+        let store = store.check_and_migrate(ExpectedFederation::OwnOrNone(signing_key)).await?;
         let claim =
             "INSERT INTO federation (one, signing_key) VALUES (1, $1) ON CONFLICT DO NOTHING";
         query(claim).bind(signing_key).execute(&store.pool).await?;
         // Another federation may have claimed the database first.
-        store.check_federation(Expected::Own(signing_key)).await?;
+        store.check_federation(ExpectedFederation::Own(signing_key)).await?;
         Ok(store)
     }
 
@@ -82,26 +86,26 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::connect`].
-    pub async fn look(server: &Server, signing_key: &[u8; 32]) -> Result<(), StoreError> {
-        let store = Self::on_server(server, Path::new("")).await?;
-        let checked = store.check(Expected::Own(signing_key)).await;
+    pub async fn check_server(server: &Server, signing_key: &[u8; 32]) -> Result<(), StoreError> {
+        let store = Self::connect_unchecked(server, Path::new("")).await?;
+        let checked = store.check(ExpectedFederation::Own(signing_key)).await;
         store.close().await;
         checked
     }
 
-    /// As [`Store::look`], and checks the object store as [`Store::check_objects`] does. Returns its warning, and
-    /// [`Store::process_settings`].
+    /// As [`Store::check_server`], and checks the object store as [`Store::check_objects`] does. Returns its warning,
+    /// and [`Store::process_settings`].
     ///
     /// # Errors
     /// As those two.
-    pub async fn look_with_objects(
+    pub async fn check_server_and_objects(
         server: &Server,
         signing_key: &[u8; 32],
         objects: Option<Objects>,
     ) -> Result<(Option<String>, Vec<(String, String)>), StoreError> {
-        let store = Self::on_server(server, Path::new("")).await?;
+        let store = Self::connect_unchecked(server, Path::new("")).await?;
         let checked = async {
-            store.check(Expected::Own(signing_key)).await?;
+            store.check(ExpectedFederation::Own(signing_key)).await?;
             Ok((store.clone().inspect_objects(objects).await?, store.process_settings().await?))
         };
         let checked = checked.await;
@@ -114,7 +118,7 @@ impl Store {
     /// # Errors
     /// From the database.
     pub async fn reopen_file(path: &Path) -> Result<Option<String>, StoreError> {
-        Self::on_file(path).await?.unmark_moved(Expected::Any).await
+        Self::open_unchecked(path).await?.unmark_moved(ExpectedFederation::Any).await
     }
 
     /// Clears the moved mark of a PostgreSQL state, and returns the destination that it had moved to.
@@ -125,7 +129,10 @@ impl Store {
         server: &Server,
         signing_key: &[u8; 32],
     ) -> Result<Option<String>, StoreError> {
-        Self::on_server(server, Path::new("")).await?.unmark_moved(Expected::Own(signing_key)).await
+        Self::connect_unchecked(server, Path::new(""))
+            .await?
+            .unmark_moved(ExpectedFederation::Own(signing_key))
+            .await
     }
 
     /// Whether other processes, on other machines too, can use the same state: true on a server.
@@ -161,8 +168,8 @@ impl Store {
 
     /// Returns why the database rejects writes, without paths or addresses so that any member may see it. No process
     /// can store this as an [`Outage`](crate::Outage).
-    pub(crate) async fn obstacle(&self) -> Option<String> {
-        let disk = if self.is_shared() { None } else { disk::problem(&self.folder) };
+    pub(crate) async fn write_obstacle(&self) -> Option<String> {
+        let disk = if self.is_shared() { None } else { disk::find_write_problem(&self.folder) };
         let disk = disk.map(|problem| problem.cause);
         // A command may run as a user who lacks the service's write permissions.
         if let Some(cause) = disk.filter(|cause| *cause != DiskCause::Denied) {
@@ -187,20 +194,23 @@ impl Store {
     }
 
     /// Connects to a database without a state and creates its tables.
-    pub(crate) async fn attach(server: &Server, folder: &Path) -> Result<Self, StoreError> {
-        Self::on_server(server, folder).await?.admitted(Expected::Empty).await
+    pub(crate) async fn connect_empty(server: &Server, folder: &Path) -> Result<Self, StoreError> {
+        Self::connect_unchecked(server, folder)
+            .await?
+            .check_and_migrate(ExpectedFederation::Empty)
+            .await
     }
 
     /// Opens an SQLite file without checks or migrations.
-    pub(crate) async fn on_file(path: &Path) -> Result<Self, StoreError> {
+    pub(crate) async fn open_unchecked(path: &Path) -> Result<Self, StoreError> {
         let folder = path.parent().unwrap_or(Path::new("")).to_owned();
         let pool = Pool::Sqlite(sqlite::open(sqlite::options(path)).await?);
-        Ok(Self { pool, folder, piece: PIECE, objects: None })
+        Ok(Self { pool, folder, piece_size: MAX_PIECE_BYTES, objects: None })
     }
 
     /// Connects to PostgreSQL without checks or migrations.
-    async fn on_server(server: &Server, folder: &Path) -> Result<Self, StoreError> {
+    async fn connect_unchecked(server: &Server, folder: &Path) -> Result<Self, StoreError> {
         let pool = Pool::Postgres(Arc::new(Connections::open(server).await?));
-        Ok(Self { pool, folder: folder.to_owned(), piece: PIECE, objects: None })
+        Ok(Self { pool, folder: folder.to_owned(), piece_size: MAX_PIECE_BYTES, objects: None })
     }
 }

@@ -49,14 +49,14 @@ async fn processes_start_at_once_and_keep_one_record_and_one_winner_of_a_token()
                     let number = last.map_or(0, |last| last.parse::<u64>().unwrap() + 1);
                     Ok((number, number.to_string()))
                 };
-                store.append_own(None, next).await.unwrap();
+                store.append_audit_entry(None, next).await.unwrap();
             }
             enrolled.unwrap().is_ok()
         });
     }
     assert_eq!(running.join_all().await.into_iter().filter(|won| *won).count(), 1);
     let expected: Vec<_> = (0..80).map(|number| number.to_string()).collect();
-    assert_eq!(stores[0].own_record().await.unwrap(), expected);
+    assert_eq!(stores[0].audit_log().await.unwrap(), expected);
 }
 
 #[tokio::test]
@@ -99,7 +99,7 @@ async fn a_database_is_one_federations_and_an_empty_one_is_no_state() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let (server, here) = (database(&postgres), Path::new("."));
     assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
-    Store::attach(&server, here).await.unwrap();
+    Store::connect_empty(&server, here).await.unwrap();
     assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
     Store::create(&server, here, &KEY).await.unwrap();
     Store::connect(&server, here, &KEY).await.unwrap();
@@ -119,10 +119,10 @@ async fn a_server_that_is_away_or_full_is_named_and_waited_for() {
     let at_start = Store::connect(&server, here, &KEY).await.unwrap_err();
     let asked = store.server_problem().await.unwrap();
     for error in [at_start, asked, store.commit("j", &line(0, "a")).await.unwrap_err()] {
-        assert_eq!(error.failure_cause(), FailureCause::Away, "{error}");
+        assert_eq!(error.failure_cause(), FailureCause::Unreachable, "{error}");
         assert!(error.failure_cause().is_temporary() && error.to_string().contains(&store.name()));
     }
-    postgres.go_on().unwrap();
+    postgres.resume().unwrap();
     store.commit("j", &line(0, "a")).await.unwrap();
     assert!(store.server_problem().await.is_none());
     // The server's own error for a full disk, without filling one.
@@ -136,12 +136,12 @@ async fn a_server_that_is_away_or_full_is_named_and_waited_for() {
     assert_eq!(full.failure_cause(), FailureCause::Full, "{full}");
     query("DROP TRIGGER no_room ON record").execute(&store.pool).await.unwrap();
     store.commit("j", &line(1, "b")).await.unwrap();
-    assert_eq!(store.record("j").await.unwrap(), ["a", "b"]);
+    assert_eq!(store.job_log("j").await.unwrap(), ["a", "b"]);
 }
 
 /// Starts a proxy that, whenever it is `armed`, forwards the next `COMMIT` and disconnects instead of returning the
 /// response.
-async fn losing(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
+async fn commit_dropping_proxy(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
@@ -175,7 +175,7 @@ async fn losing(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
 async fn what_was_stored_while_its_answer_was_lost_is_there_once() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let armed = Arc::new(AtomicBool::new(false));
-    let port = losing(postgres.path(".s.PGSQL.5432"), armed.clone()).await;
+    let port = commit_dropping_proxy(postgres.path(".s.PGSQL.5432"), armed.clone()).await;
     let address =
         postgres.new_database().unwrap().replace("localhost", &format!("127.0.0.1:{port}"));
     let server = Server::parse(address.split('?').next().unwrap()).unwrap();
@@ -184,13 +184,15 @@ async fn what_was_stored_while_its_answer_was_lost_is_there_once() {
     let step = Commit { sum: Some((0, vec![1, 2])), ..line(0, "first") };
     armed.store(true, Ordering::SeqCst);
     let lost = store.commit("j", &step).await.unwrap_err();
-    assert!(matches!(lost, StoreError::AnswerLost { .. }) && lost.failure_cause().is_temporary());
-    assert_eq!(store.record("j").await.unwrap(), ["first"], "it has arrived");
+    assert!(
+        matches!(lost, StoreError::CommitUnconfirmed { .. }) && lost.failure_cause().is_temporary()
+    );
+    assert_eq!(store.job_log("j").await.unwrap(), ["first"], "it has arrived");
     store.commit("j", &step).await.unwrap();
     armed.store(true, Ordering::SeqCst);
-    store.append_own(None, |_| Ok((0, "own".to_owned()))).await.unwrap();
+    store.append_audit_entry(None, |_| Ok((0, "own".to_owned()))).await.unwrap();
     assert!(!armed.load(Ordering::SeqCst));
-    assert_eq!(store.own_record().await.unwrap(), ["own"]);
+    assert_eq!(store.audit_log().await.unwrap(), ["own"]);
 }
 
 #[tokio::test]
@@ -203,7 +205,7 @@ async fn a_step_that_is_tried_again_is_stored_once() {
         }
         let other = store.commit("j", &line(0, "another")).await.unwrap_err();
         assert_eq!(other.failure_cause(), FailureCause::Operation);
-        assert_eq!(store.record("j").await.unwrap(), ["first"]);
+        assert_eq!(store.job_log("j").await.unwrap(), ["first"]);
     })
     .await;
 }
@@ -219,7 +221,7 @@ async fn texts_keep_every_character_and_their_order_and_the_clock_goes() {
         texts.sort_unstable();
         let jobs = store.jobs().await.unwrap();
         assert_eq!(jobs.iter().map(|job| job.specification.as_str()).collect::<Vec<_>>(), texts);
-        assert_eq!(store.jobs_with("\0b").await.unwrap().len(), 1);
+        assert_eq!(store.search_jobs("\0b").await.unwrap().len(), 1);
         let (text, submitter) = ("\0".to_owned(), "local".to_owned());
         let study = StoredStudy { hash: [1; 32], text, submitter, at: 1, ended_at: None };
         store.put_study(&study).await.unwrap();

@@ -83,7 +83,7 @@ impl Store {
 
     /// The published sum of a round; `None` if there is none.
     pub async fn sum(&self, job: &str, round: u32) -> Result<Option<Vec<u8>>, StoreError> {
-        self.whole(self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
+        self.read_whole(self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
     }
 
     /// The published sums by round, all of them in memory: for large models take one [`Store::sum`] at a time, or
@@ -105,12 +105,12 @@ impl Store {
         let Some((round, certificate)) = select.bind(job).fetch_optional(&mut tx).await? else {
             return Ok(None);
         };
-        let bytes = self.whole(tx, job, LargeValue::State).await?;
+        let bytes = self.read_whole(tx, job, LargeValue::State).await?;
         Ok(bytes.map(|bytes| CertifiedState { round, bytes, certificate }))
     }
 
     /// Reads a whole value, holding at most one additional piece in memory.
-    async fn whole(
+    async fn read_whole(
         &self,
         mut tx: Transaction,
         job: &str,

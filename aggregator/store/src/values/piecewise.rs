@@ -10,7 +10,7 @@ use crate::sql::{Query, Transaction, query};
 use crate::values::object_rows::Object;
 
 /// Maximum piece size in bytes. Three copies of a piece are in memory while it is written.
-pub(crate) const PIECE: usize = 512 << 10;
+pub(crate) const MAX_PIECE_BYTES: usize = 512 << 10;
 
 /// Bytes that can be read repeatedly, piece by piece.
 pub trait PiecewiseValue: Sync {
@@ -82,9 +82,9 @@ fn insert((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
 pub(crate) fn read(
     value: &impl PiecewiseValue,
     first: usize,
-    most: usize,
+    max_bytes: usize,
 ) -> Result<Vec<u8>, StoreError> {
-    let mut bytes = vec![0; most.min(value.size() - first)];
+    let mut bytes = vec![0; max_bytes.min(value.size() - first)];
     value.read(first, &mut bytes).map(|()| bytes).map_err(StoreError::Unreadable)
 }
 
@@ -98,11 +98,11 @@ mod tests {
 
     impl PiecewiseValue for Damaged {
         fn size(&self) -> usize {
-            3 * PIECE
+            3 * MAX_PIECE_BYTES
         }
 
         fn read(&self, first: usize, _: &mut [u8]) -> io::Result<()> {
-            if first < 2 * PIECE { Ok(()) } else { Err(io::Error::other("a bad sector")) }
+            if first < 2 * MAX_PIECE_BYTES { Ok(()) } else { Err(io::Error::other("a bad sector")) }
         }
     }
 
@@ -110,8 +110,11 @@ mod tests {
     async fn a_value_that_cannot_be_read_replaces_nothing_and_is_not_waited_for() {
         crate::testing::on_both(async |store| {
             store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
-            let before =
-                CertifiedState { round: 0, bytes: vec![7; PIECE + 1], certificate: vec![1] };
+            let before = CertifiedState {
+                round: 0,
+                bytes: vec![7; MAX_PIECE_BYTES + 1],
+                certificate: vec![1],
+            };
             let certified = Some(before.clone());
             store.commit("j", &Commit { certified, ..Commit::default() }).await.unwrap();
             let certified = Some(CertifiedState { round: 1, bytes: Damaged, certificate: vec![2] });

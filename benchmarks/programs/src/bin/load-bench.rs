@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tributary_launcher::{Federation, Postgres, Who};
+use tributary_launcher::{Federation, Participant, Postgres};
 use tributary_secagg::Identity;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::session::hello;
@@ -26,7 +26,7 @@ use tributary_wire::session::FromNode;
 use tributary_wire::v1::NodeFrame;
 
 /// Maximum number of connections that are opened concurrently.
-const AT_ONCE: usize = 32;
+const MAX_CONCURRENT_CONNECTS: usize = 32;
 /// Heartbeat interval, equal to a node's default.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
@@ -54,7 +54,7 @@ fn main() -> Result<()> {
         let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
         Federation::cluster(programs, (at, at), postgres, (args.aggregators, ""))?
     } else {
-        Federation::begin(programs, at, at, "reference", &[])?
+        Federation::launch(programs, at, at, "reference", &[])?
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     println!("{}", runtime.block_on(measure(&args, &federation))?);
@@ -65,27 +65,27 @@ fn main() -> Result<()> {
 }
 
 async fn measure(args: &Args, federation: &Federation) -> Result<serde_json::Value> {
-    let everybody = (0..args.aggregators).map(Who::Member).chain([Who::Aggregator]);
-    let pids: Vec<u32> = everybody.filter_map(|who| federation.id(who)).collect();
+    let processes = (0..args.aggregators).map(Participant::Member).chain([Participant::Aggregator]);
+    let pids: Vec<u32> = processes.filter_map(|who| federation.id(who)).collect();
     let (aggregator, started) = (&federation.aggregator, Instant::now());
     let url = |i| federation.cluster.as_ref().map_or(aggregator.url(), |cluster| cluster.urls(i));
     let mut credentials = Vec::new();
     for i in 0..args.nodes {
-        let token = EnrolmentToken::parse(&aggregator.token(&format!("agency-{i}"))?)?;
+        let token = EnrolmentToken::parse(&aggregator.create_token(&format!("agency-{i}"))?)?;
         let key = Identity::generate()?.verifying_key().0;
         let enrolled =
             enrol(&url(i), &token, Some(key), "bench", &ClientOptions::default()).await?;
         credentials.push(enrolled.credentials);
     }
     let enrolment = started.elapsed();
-    let before = Usage::of_all(&pids)?;
+    let before = Usage::from_pids(&pids)?;
     let opening = Instant::now();
-    let places = Arc::new(Semaphore::new(AT_ONCE));
+    let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CONNECTS));
     let mut sessions = tokio::task::JoinSet::new();
     for (i, credentials) in credentials.into_iter().enumerate() {
-        let (places, url) = (places.clone(), url(i));
+        let (permits, url) = (permits.clone(), url(i));
         sessions.spawn(async move {
-            let _place = places.acquire_owned().await?;
+            let _permit = permits.acquire_owned().await?;
             open(&url, &credentials).await
         });
     }
@@ -94,9 +94,9 @@ async fn measure(args: &Args, federation: &Federation) -> Result<serde_json::Val
         held.push(session??);
     }
     let connecting = opening.elapsed();
-    let connected = Usage::of_all(&pids)?;
+    let connected = Usage::from_pids(&pids)?;
     tokio::time::sleep(Duration::from_secs(args.hold)).await;
-    let after = Usage::of_all(&pids)?;
+    let after = Usage::from_pids(&pids)?;
     let open = held.iter().filter(|session| !session.is_finished()).count();
     ensure!(open == args.nodes, "{} of {} sessions were lost", args.nodes - open, args.nodes);
     let per_node = after.resident.saturating_sub(before.resident) / args.nodes.max(1) as u64;
@@ -152,7 +152,7 @@ struct Usage {
 
 impl Usage {
     /// Returns the total usage of the given processes.
-    fn of_all(pids: &[u32]) -> Result<Self> {
+    fn from_pids(pids: &[u32]) -> Result<Self> {
         let mut all = Self { resident: 0, peak: 0, cpu: 0.0 };
         for pid in pids.iter().map(u32::to_string) {
             let size = |what| memory(&pid, what).with_context(|| format!("no {what} in /proc"));

@@ -13,16 +13,16 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use tributary_files::{FileError, create_new, sync_folder, with_suffix};
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 
 /// Version of the layout.
 const FORMAT: u32 = 1;
 /// Name of the list of contents in the archive.
-const LIST: &str = "backup.json";
+const CONTENTS_FILE: &str = "backup.json";
 /// Maximum number of files in a backup.
-const MOST_FILES: usize = 16;
+const MAX_FILES: usize = 16;
 /// Maximum size of the list of contents, in bytes.
-const MOST_LIST: u64 = 1 << 16;
+const MAX_CONTENTS_BYTES: u64 = 1 << 16;
 /// Size of the copy buffer, in bytes.
 const COPY_BUFFER: usize = 1 << 18;
 /// Maximum size in bytes of a file that [`read_file`] loads into memory.
@@ -41,20 +41,20 @@ pub struct Contents {
     /// Whether the backup includes the secret keys.
     pub keys: bool,
     /// The files by name.
-    pub files: BTreeMap<String, Item>,
+    pub files: BTreeMap<String, FileDigest>,
 }
 
 impl Contents {
     /// Formats the creation time for display.
     pub fn date(&self) -> String {
-        utc(self.made_at)
+        format_utc(self.made_at)
     }
 }
 
 /// The size and hash of a file in a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Item {
+pub struct FileDigest {
     /// File size in bytes.
     pub bytes: u64,
     /// SHA-256 of the file, in hex.
@@ -63,24 +63,24 @@ pub struct Item {
 
 /// How a restore treats a file that already exists in the directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rule {
+pub enum RestoreRule {
     /// The restore fails if the file exists. Used for the state database.
-    Absent,
+    MustBeAbsent,
     /// The existing file takes precedence over the backup's copy.
-    Wins,
+    KeepExisting,
     /// The file is required, and an existing one must equal the backup's copy.
-    Same,
+    MustMatch,
 }
 
 /// A file of a data directory that is backed up and restored.
 #[derive(Debug, Clone)]
-pub struct Part {
+pub struct BackupPart {
     /// The file's name in the backup.
     pub name: &'static str,
     /// The file's path on disk.
     pub path: PathBuf,
     /// How a restore treats an existing file.
-    pub rule: Rule,
+    pub rule: RestoreRule,
     /// Whether the file is included only in backups with keys.
     pub secret: bool,
 }
@@ -114,7 +114,7 @@ impl StagingFolder {
     ///
     /// # Errors
     /// If `out` already exists or the directory cannot be created.
-    pub fn beside(out: &Path) -> Result<Self, ArchiveError> {
+    pub fn create_beside(out: &Path) -> Result<Self, ArchiveError> {
         if out.exists() {
             return refuse(format!("{} already exists; nothing was changed", out.display()));
         }
@@ -136,14 +136,14 @@ impl StagingFolder {
     }
 
     /// Writes the backup, verifies it and renames it to `out`. `state` is the copy to store for the part with
-    /// [`Rule::Absent`], `keys` selects whether secret parts are included, and `now` is in Unix seconds.
+    /// [`RestoreRule::MustBeAbsent`], `keys` selects whether secret parts are included, and `now` is in Unix seconds.
     ///
     /// # Errors
     /// If something cannot be read or written; then there is no backup.
     pub fn finish(
         self,
         out: &Path,
-        parts: &[Part],
+        parts: &[BackupPart],
         state: &Path,
         (keys, now): (bool, i64),
     ) -> Result<Contents, ArchiveError> {
@@ -156,11 +156,12 @@ impl StagingFolder {
         };
         let mut files = Vec::new();
         for part in parts.iter().filter(|part| keys || !part.secret) {
-            let path: &Path = if part.rule == Rule::Absent { state } else { &part.path };
-            if part.rule == Rule::Wins && !path.exists() {
+            let path: &Path =
+                if part.rule == RestoreRule::MustBeAbsent { state } else { &part.path };
+            if part.rule == RestoreRule::KeepExisting && !path.exists() {
                 continue;
             }
-            contents.files.insert(part.name.to_owned(), item(path)?);
+            contents.files.insert(part.name.to_owned(), digest_file(path)?);
             files.push((part.name, path));
         }
         let pending = self.0.join("backup.tar");
@@ -192,21 +193,21 @@ impl Drop for StagingFolder {
 pub fn restore(
     file: &Path,
     dir: &Path,
-    parts: &[Part],
+    parts: &[BackupPart],
     keys: Option<&Path>,
 ) -> Result<Contents, ArchiveError> {
     restore_with_state(file, dir, parts, keys, None)
 }
 
-/// As [`restore`]. If `state` is given, that file is moved into the place of the part with [`Rule::Absent`], which the
-/// backup then need not hold. It must be on the directory's file system.
+/// As [`restore`]. If `state` is given, that file is moved into the place of the part with
+/// [`RestoreRule::MustBeAbsent`], which the backup then need not hold. It must be on the directory's file system.
 ///
 /// # Errors
 /// As [`restore`].
 pub fn restore_with_state(
     file: &Path,
     dir: &Path,
-    parts: &[Part],
+    parts: &[BackupPart],
     keys: Option<&Path>,
     state: Option<&Path>,
 ) -> Result<Contents, ArchiveError> {
@@ -214,27 +215,28 @@ pub fn restore_with_state(
     let (mut from_keys, mut missing) = (Vec::new(), Vec::new());
     for part in parts {
         // SQLite would apply a journal left by a killed process to the restored database.
-        let beside = |end| part.rule == Rule::Absent && with_suffix(&part.path, end).exists();
+        let beside =
+            |end| part.rule == RestoreRule::MustBeAbsent && with_suffix(&part.path, end).exists();
         let stored = contents.files.get(part.name);
-        let there = part.path.exists() || beside("-wal") || beside("-journal");
+        let exists = part.path.exists() || beside("-wal") || beside("-journal");
         let path = part.path.display();
         match part.rule {
-            Rule::Absent if there => {
+            RestoreRule::MustBeAbsent if exists => {
                 return refuse(format!(
                     "{path} already exists: nothing was changed. Stop the service, move that file (with its -wal and \
                      -shm) away, and keep it"
                 ));
             }
-            Rule::Absent if state.is_some() => {}
-            Rule::Absent if stored.is_none() => {
+            RestoreRule::MustBeAbsent if state.is_some() => {}
+            RestoreRule::MustBeAbsent if stored.is_none() => {
                 return refuse(format!(
                     "backup {} contains no {}: it is from another program. Nothing was changed",
                     file.display(),
                     part.name
                 ));
             }
-            Rule::Same if there => match stored {
-                Some(stored) if item(&part.path)? != *stored => {
+            RestoreRule::MustMatch if exists => match stored {
+                Some(stored) if digest_file(&part.path)? != *stored => {
                     return refuse(format!(
                         "{path} already exists and differs from the backup: nothing was changed. Restore into an \
                          empty directory, or move it away if it is not needed"
@@ -242,10 +244,10 @@ pub fn restore_with_state(
                 }
                 _ => {}
             },
-            _ if there || stored.is_some() => {}
+            _ if exists || stored.is_some() => {}
             _ => match keys.map(|folder| folder.join(part.name)).filter(|key| key.exists()) {
                 Some(key) => from_keys.push((&part.path, tributary_files::read_secret(&key)?)),
-                None if part.rule == Rule::Same => missing.push(part.name),
+                None if part.rule == RestoreRule::MustMatch => missing.push(part.name),
                 None => {}
             },
         }
@@ -259,7 +261,9 @@ pub fn restore_with_state(
         ));
     }
     tributary_files::create_folder(dir)?;
-    if let Some((state, part)) = state.zip(parts.iter().find(|part| part.rule == Rule::Absent)) {
+    if let Some((state, part)) =
+        state.zip(parts.iter().find(|part| part.rule == RestoreRule::MustBeAbsent))
+    {
         let moving = || format!("creating {}", part.path.display());
         fs::rename(state, &part.path).map_err(doing(moving))?;
     }
@@ -272,7 +276,7 @@ pub fn restore_with_state(
 }
 
 /// Atomically extracts each file that does not exist yet.
-fn extract(file: &Path, dir: &Path, parts: &[Part]) -> Result<(), ArchiveError> {
+fn extract(file: &Path, dir: &Path, parts: &[BackupPart]) -> Result<(), ArchiveError> {
     let reading = || format!("reading {}", file.display());
     let mut archive = tar::Archive::new(File::open(file).map_err(doing(reading))?);
     for entry in archive.entries_with_seek().map_err(doing(reading))? {
@@ -285,12 +289,12 @@ fn extract(file: &Path, dir: &Path, parts: &[Part]) -> Result<(), ArchiveError> 
         // Remove any file left by an interrupted restore.
         let _ = fs::remove_file(&pending);
         let writing = || format!("writing {}; is the disk full?", pending.display());
-        put(&mut entry, &pending, &part.path).map_err(doing(writing))?;
+        write_atomically(&mut entry, &pending, &part.path).map_err(doing(writing))?;
     }
     sync_folder(dir).map_err(doing(|| format!("writing {}", dir.display())))
 }
 
-fn put(from: &mut impl Read, pending: &Path, path: &Path) -> io::Result<()> {
+fn write_atomically(from: &mut impl Read, pending: &Path, path: &Path) -> io::Result<()> {
     let mut out = create_new(pending, 0o600)?;
     io::copy(&mut io::BufReader::with_capacity(COPY_BUFFER, from), &mut out)?;
     out.sync_all()?;
@@ -304,10 +308,10 @@ fn put(from: &mut impl Read, pending: &Path, path: &Path) -> io::Result<()> {
 pub fn verify(path: &Path) -> Result<Contents, ArchiveError> {
     let mut found = BTreeMap::new();
     let contents = visit(path, |name, entry| {
-        let is_new = found.insert(name.to_owned(), hashed(entry)?).is_none();
+        let is_new = found.insert(name.to_owned(), digest_stream(entry)?).is_none();
         if is_new { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
     })?;
-    if contents.files == found { Ok(contents) } else { Err(damaged(path)) }
+    if contents.files == found { Ok(contents) } else { Err(damaged_error(path)) }
 }
 
 /// Returns a backup's list of contents, and the bytes of one small file if the backup has it. The other files are
@@ -324,9 +328,9 @@ pub fn read_file(path: &Path, name: &str) -> Result<(Contents, Option<Vec<u8>>),
         }
         Ok(())
     })?;
-    let found = bytes.as_deref().map(hashed).transpose().map_err(|_| damaged(path))?;
+    let found = bytes.as_deref().map(digest_stream).transpose().map_err(|_| damaged_error(path))?;
     if count != contents.files.len() || found.as_ref() != contents.files.get(name) {
-        return Err(damaged(path));
+        return Err(damaged_error(path));
     }
     Ok((contents, bytes))
 }
@@ -339,7 +343,8 @@ pub fn unpack_file(file: &Path, name: &'static str, to: &Path) -> Result<(), Arc
     if !verify(file)?.files.contains_key(name) {
         return refuse(format!("backup {} contains no {name}", file.display()));
     }
-    let part = Part { name, path: to.to_owned(), rule: Rule::Absent, secret: false };
+    let part =
+        BackupPart { name, path: to.to_owned(), rule: RestoreRule::MustBeAbsent, secret: false };
     extract(file, to.parent().unwrap_or(Path::new("")), &[part])
 }
 
@@ -353,19 +358,20 @@ fn visit(
     let length = opened.metadata().map_err(doing(opening))?.len();
     let mut archive = tar::Archive::new(opened);
     let mut contents = None;
-    for (number, entry) in archive.entries_with_seek().map_err(|_| damaged(path))?.enumerate() {
-        let mut entry = entry.map_err(|_| damaged(path))?;
-        let name = entry.path().map_err(|_| damaged(path))?.to_string_lossy().into_owned();
+    for (number, entry) in archive.entries_with_seek().map_err(|_| damaged_error(path))?.enumerate()
+    {
+        let mut entry = entry.map_err(|_| damaged_error(path))?;
+        let name = entry.path().map_err(|_| damaged_error(path))?.to_string_lossy().into_owned();
         let is_cut_off = entry.raw_file_position().saturating_add(entry.size()) > length;
-        if number > MOST_FILES || is_cut_off || (contents.is_none() && name != LIST) {
-            return Err(damaged(path));
+        if number > MAX_FILES || is_cut_off || (contents.is_none() && name != CONTENTS_FILE) {
+            return Err(damaged_error(path));
         }
         if contents.is_some() {
-            on_file(&name, &mut entry).map_err(|_| damaged(path))?;
+            on_file(&name, &mut entry).map_err(|_| damaged_error(path))?;
             continue;
         }
-        let list: Contents =
-            serde_json::from_reader((&mut entry).take(MOST_LIST)).map_err(|_| damaged(path))?;
+        let list: Contents = serde_json::from_reader((&mut entry).take(MAX_CONTENTS_BYTES))
+            .map_err(|_| damaged_error(path))?;
         if list.format != FORMAT {
             return refuse(format!(
                 "backup {} has format {}, this software reads {FORMAT}: use the version that made it ({})",
@@ -376,10 +382,10 @@ fn visit(
         }
         contents = Some(list);
     }
-    contents.ok_or_else(|| damaged(path))
+    contents.ok_or_else(|| damaged_error(path))
 }
 
-fn damaged(path: &Path) -> ArchiveError {
+fn damaged_error(path: &Path) -> ArchiveError {
     ArchiveError::Refused(format!("{} is damaged or not a backup; use another one", path.display()))
 }
 
@@ -394,7 +400,7 @@ fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Resul
         header.set_mtime(u64::try_from(contents.made_at).unwrap_or(0));
         tar.append_data(&mut header, name, from)
     };
-    append(LIST, list.len() as u64, &mut list.as_slice())?;
+    append(CONTENTS_FILE, list.len() as u64, &mut list.as_slice())?;
     for (name, path) in files {
         let file = File::open(path)?;
         append(name, file.metadata()?.len(), &mut io::BufReader::with_capacity(COPY_BUFFER, file))?;
@@ -404,19 +410,19 @@ fn write(path: &Path, contents: &Contents, files: &[(&str, &Path)]) -> io::Resul
     file.get_ref().sync_all()
 }
 
-fn item(path: &Path) -> Result<Item, ArchiveError> {
-    let item = File::open(path).and_then(hashed);
+fn digest_file(path: &Path) -> Result<FileDigest, ArchiveError> {
+    let item = File::open(path).and_then(digest_stream);
     item.map_err(doing(|| format!("reading {}", path.display())))
 }
 
 /// Computes the length and hash of a stream, one chunk at a time.
-fn hashed(mut from: impl Read) -> io::Result<Item> {
+fn digest_stream(mut from: impl Read) -> io::Result<FileDigest> {
     let (mut context, mut bytes) = (Context::new(&SHA256), 0_u64);
     let mut piece = Zeroizing::new(vec![0; 1 << 16]);
     loop {
         let length = from.read(&mut piece)?;
         if length == 0 {
-            return Ok(Item { bytes, sha256: hex::encode(context.finish()) });
+            return Ok(FileDigest { bytes, sha256: hex::encode(context.finish()) });
         }
         bytes += length as u64;
         context.update(piece.get(..length).unwrap_or_default());

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use tributary_process::shell::quoted;
 
 /// Size of the test file, in bytes. A database cannot continue with less free space.
-const ROOM: usize = 1 << 20;
+const PROBE_BYTES: usize = 1 << 20;
 
 /// A problem that prevents this process from writing to a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum DiskCause {
 }
 
 impl DiskCause {
-    fn of(kind: ErrorKind) -> Option<Self> {
+    fn from_error_kind(kind: ErrorKind) -> Option<Self> {
         match kind {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(Self::Full),
             ErrorKind::ReadOnlyFilesystem => Some(Self::ReadOnly),
@@ -40,11 +40,11 @@ impl DiskCause {
 }
 
 /// Writes a test file to `folder`, and returns the disk problem that prevented it, if any.
-pub fn problem(folder: &Path) -> Option<DiskProblem> {
+pub fn find_write_problem(folder: &Path) -> Option<DiskProblem> {
     let probe = folder.join(format!(".room-{}", std::process::id()));
-    let tried = std::fs::write(&probe, vec![0_u8; ROOM]);
+    let tried = std::fs::write(&probe, vec![0_u8; PROBE_BYTES]);
     let _ = std::fs::remove_file(&probe);
-    let cause = DiskCause::of(tried.err()?.kind())?;
+    let cause = DiskCause::from_error_kind(tried.err()?.kind())?;
     Some(DiskProblem { cause, folder: folder.to_owned() })
 }
 
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn a_disk_that_is_to_blame_is_named_with_its_folder() {
         let words = |folder: &str, kind| {
-            let cause = DiskCause::of(kind)?;
+            let cause = DiskCause::from_error_kind(kind)?;
             Some(DiskProblem { cause, folder: folder.into() }.to_string())
         };
         for (kind, word) in [
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn a_look_leaves_nothing_behind() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(problem(dir.path()), None);
+        assert_eq!(find_write_problem(dir.path()), None);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

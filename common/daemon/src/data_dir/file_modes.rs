@@ -6,7 +6,7 @@ use anyhow::Context as _;
 
 /// The permissions and owner of a file, or of the directory itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundFile {
+pub struct FilePermissions {
     /// The file's path.
     pub path: PathBuf,
     /// The permission bits.
@@ -14,7 +14,7 @@ pub struct FoundFile {
     /// User ID of the file's owner.
     pub user: u32,
     /// User ID of the directory's owner.
-    pub owner: u32,
+    pub directory_owner: u32,
 }
 
 /// Creates a data directory that only its owner can access, regardless of the umask. Parent directories get default
@@ -22,7 +22,7 @@ pub struct FoundFile {
 ///
 /// # Errors
 /// From the file system.
-pub fn make_private(dir: &Path) -> anyhow::Result<()> {
+pub fn create_private_dir(dir: &Path) -> anyhow::Result<()> {
     let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     let made = parent.map_or(Ok(()), std::fs::create_dir_all).map_err(anyhow::Error::from);
     made.and_then(|()| Ok(tributary_files::create_folder(dir)?))
@@ -31,7 +31,7 @@ pub fn make_private(dir: &Path) -> anyhow::Result<()> {
 
 /// Returns a warning if other users can read or modify a key. Such a key is still used, because another program may
 /// control its mode.
-pub fn exposed_key(path: &Path) -> Option<String> {
+pub fn exposed_key_warning(path: &Path) -> Option<String> {
     let error = tributary_files::read_secret(path).err()?;
     matches!(error, tributary_files::FileError::Exposed { .. }).then(|| error.to_string())
 }
@@ -40,9 +40,12 @@ pub fn exposed_key(path: &Path) -> Option<String> {
 ///
 /// # Errors
 /// If the directory cannot be read.
-pub fn files(dir: &Path, besides: &[PathBuf]) -> anyhow::Result<Vec<FoundFile>> {
+pub fn list_permissions(
+    dir: &Path,
+    extra_files: &[PathBuf],
+) -> anyhow::Result<Vec<FilePermissions>> {
     let at = || format!("inspecting {}", dir.display());
-    let mut paths = [&[dir.to_owned()], besides].concat();
+    let mut paths = [&[dir.to_owned()], extra_files].concat();
     for entry in dir.read_dir().with_context(at)? {
         paths.push(entry?.path());
     }
@@ -54,9 +57,9 @@ pub fn files(dir: &Path, besides: &[PathBuf]) -> anyhow::Result<Vec<FoundFile>> 
         let owner = dir.metadata().with_context(at)?.uid();
         // Skip files that have disappeared: SQLite removes its side files when the last connection closes.
         let found = paths.into_iter().filter_map(|path| {
-            let about = path.metadata().ok()?;
-            let (mode, user) = (about.permissions().mode() & 0o777, about.uid());
-            Some(FoundFile { path, mode, user, owner })
+            let metadata = path.metadata().ok()?;
+            let (mode, user) = (metadata.permissions().mode() & 0o777, metadata.uid());
+            Some(FilePermissions { path, mode, user, directory_owner: owner })
         });
         Ok(found.collect())
     }

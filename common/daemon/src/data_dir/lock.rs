@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Delay between attempts to acquire the lock. Retries are needed because checking for a holder briefly takes the lock.
-pub const PAUSE: Duration = Duration::from_millis(10);
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Maximum length of the holder's description, in bytes.
-const MOST: u64 = 4096;
+const MAX_HOLDER_BYTES: u64 = 4096;
 
 /// The lock, held until it is dropped or the process ends.
 #[derive(Debug)]
@@ -23,13 +23,13 @@ impl Lock {
     ///
     /// # Errors
     /// From the file system.
-    pub fn take(path: &Path, tries: u32, holder: &[u8]) -> io::Result<Option<Self>> {
+    pub fn acquire(path: &Path, tries: u32, holder: &[u8]) -> io::Result<Option<Self>> {
         let mut file = tributary_files::open_private(path)?;
         for left in (0..tries).rev() {
             match file.try_lock() {
                 Ok(()) => break,
                 Err(TryLockError::WouldBlock) if left == 0 => return Ok(None),
-                Err(TryLockError::WouldBlock) => std::thread::sleep(PAUSE),
+                Err(TryLockError::WouldBlock) => std::thread::sleep(RETRY_INTERVAL),
                 Err(TryLockError::Error(error)) => return Err(error),
             }
         }
@@ -45,14 +45,14 @@ impl Lock {
 ///
 /// # Errors
 /// From the file system.
-pub fn holder(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let Some(file) = tributary_files::if_there(File::open(path))? else { return Ok(None) };
+pub fn read_holder(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    let Some(file) = tributary_files::if_exists(File::open(path))? else { return Ok(None) };
     // Use a shared lock, so that concurrent readers do not mistake each other for the holder.
     match file.try_lock_shared() {
         Ok(()) => Ok(None),
         Err(TryLockError::WouldBlock) => {
             let mut text = Vec::new();
-            let read = file.take(MOST).read_to_end(&mut text);
+            let read = file.take(MAX_HOLDER_BYTES).read_to_end(&mut text);
             Ok(Some(if read.is_ok() { text } else { Vec::new() }))
         }
         Err(TryLockError::Error(error)) => Err(error),

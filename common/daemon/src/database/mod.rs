@@ -35,7 +35,7 @@ pub async fn copy(from: &SqlitePool, to: &Path) -> Result<(), sqlx::Error> {
 ///
 /// # Errors
 /// If it cannot be read.
-pub async fn is_whole(pool: &SqlitePool) -> Result<bool, sqlx::Error> {
+pub async fn is_intact(pool: &SqlitePool) -> Result<bool, sqlx::Error> {
     let row = sqlx::query("PRAGMA integrity_check").fetch_one(pool).await?;
     Ok(row.try_get::<String, _>(0)? == "ok")
 }

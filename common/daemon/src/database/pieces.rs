@@ -8,7 +8,7 @@ use sqlx::Row;
 use sqlx::sqlite::SqliteConnection;
 
 /// Maximum size of a piece, in bytes.
-pub const PIECE: usize = 4 << 20;
+pub const MAX_PIECE_BYTES: usize = 4 << 20;
 
 /// Replaces the overflow pieces of a value, and returns the first piece for the caller to store in the column.
 ///
@@ -16,15 +16,15 @@ pub const PIECE: usize = 4 << 20;
 /// From the database.
 pub async fn write<'v>(
     to: &mut SqliteConnection,
-    (job, what): (&str, &str),
+    (job, name): (&str, &str),
     value: &'v [u8],
-    piece: usize,
+    piece_bytes: usize,
 ) -> Result<&'v [u8], sqlx::Error> {
-    forget(to, (job, what)).await?;
-    let piece = piece.max(1);
-    let (first, rest) = value.split_at(piece.min(value.len()));
-    for (number, bytes) in (1_i64..).zip(rest.chunks(piece)) {
-        insert(to, (job, what), number, bytes.to_vec()).await?;
+    delete(to, (job, name)).await?;
+    let piece_bytes = piece_bytes.max(1);
+    let (first, rest) = value.split_at(piece_bytes.min(value.len()));
+    for (number, bytes) in (1_i64..).zip(rest.chunks(piece_bytes)) {
+        insert(to, (job, name), number, bytes.to_vec()).await?;
     }
     Ok(first)
 }
@@ -35,12 +35,12 @@ pub async fn write<'v>(
 /// From the database.
 pub async fn insert(
     to: &mut SqliteConnection,
-    (job, what): (&str, &str),
+    (job, name): (&str, &str),
     number: i64,
     bytes: Vec<u8>,
 ) -> Result<(), sqlx::Error> {
     let insert = sqlx::query("INSERT INTO piece (job, what, number, bytes) VALUES (?, ?, ?, ?)");
-    insert.bind(job).bind(what).bind(number).bind(bytes).execute(to).await?;
+    insert.bind(job).bind(name).bind(number).bind(bytes).execute(to).await?;
     Ok(())
 }
 
@@ -48,12 +48,12 @@ pub async fn insert(
 ///
 /// # Errors
 /// From the database.
-pub async fn forget(
+pub async fn delete(
     from: &mut SqliteConnection,
-    (job, what): (&str, &str),
+    (job, name): (&str, &str),
 ) -> Result<(), sqlx::Error> {
     let delete = sqlx::query("DELETE FROM piece WHERE job = ? AND what = ?");
-    delete.bind(job).bind(what).execute(from).await?;
+    delete.bind(job).bind(name).execute(from).await?;
     Ok(())
 }
 
@@ -63,16 +63,16 @@ pub async fn forget(
 /// From the database.
 pub async fn read(
     from: &mut SqliteConnection,
-    (job, what): (&str, &str),
+    (job, name): (&str, &str),
     first: Vec<u8>,
 ) -> Result<Vec<u8>, sqlx::Error> {
-    let rest = rest(from, (job, what)).await?;
+    let rest = overflow_bytes(from, (job, name)).await?;
     let mut value = first;
     value.reserve_exact(usize::try_from(rest).unwrap_or_default());
     for number in 1_i64.. {
         let row = sqlx::query("SELECT bytes FROM piece WHERE job = ? AND what = ? AND number = ?")
             .bind(job)
-            .bind(what)
+            .bind(name)
             .bind(number)
             .fetch_optional(&mut *from)
             .await?;
@@ -87,10 +87,10 @@ pub async fn read(
 ///
 /// # Errors
 /// From the database.
-pub async fn rest(
+pub async fn overflow_bytes(
     from: &mut SqliteConnection,
-    (job, what): (&str, &str),
+    (job, name): (&str, &str),
 ) -> Result<i64, sqlx::Error> {
     let rest = "SELECT coalesce(sum(length(bytes)), 0) FROM piece WHERE job = ? AND what = ?";
-    sqlx::query(rest).bind(job).bind(what).fetch_one(from).await?.try_get(0)
+    sqlx::query(rest).bind(job).bind(name).fetch_one(from).await?.try_get(0)
 }

@@ -18,7 +18,7 @@ pub struct Claims {
     /// The user's permanent identifier at the provider.
     pub subject: String,
     /// The display name, which may be empty or chosen by the user.
-    pub shown: String,
+    pub display_name: String,
     /// The full name, or an empty string.
     pub full_name: String,
     /// The organisation, or an empty string.
@@ -44,19 +44,19 @@ impl Claims {
         let user_info = user_info.as_ref().ok().and_then(Option::as_ref);
         let sources = || [token].into_iter().chain(user_info);
         let text = |key: &str| sources().find_map(|claims| claims.get(key)?.as_str());
-        let shown = ["preferred_username", "name", "email"].into_iter().find_map(text);
+        let display_name = ["preferred_username", "name", "email"].into_iter().find_map(text);
         let parts_of_name =
             || ["given_name", "family_name"].map(|key| text(key).unwrap_or_default()).join(" ");
         let organisation = |claims: &Value| {
             let claim = find_claim(claims, settings.organisation_claim.as_deref()?);
-            Some(texts(Some(claim?)).join(", "))
+            Some(string_values(Some(claim?)).join(", "))
         };
         let groups_claim = settings.groups_claim.as_deref();
         let with_groups = sources()
             .find(|claims| groups_claim.is_some_and(|claim| find_claim(claims, claim).is_some()));
         Self {
             subject: text("sub").unwrap_or_default().to_owned(),
-            shown: one_line(shown.unwrap_or_default()),
+            display_name: one_line(display_name.unwrap_or_default()),
             full_name: one_line(text("name").map_or_else(parts_of_name, str::to_owned).trim()),
             organisation: sources().find_map(organisation).map(one_line).unwrap_or_default(),
             email: sources().find_map(verified_email).unwrap_or_default(),
@@ -65,7 +65,7 @@ impl Claims {
                 (_, None, Some(failure)) => Err(failure.clone()),
                 (Some(claim), ..) => groups(with_groups.unwrap_or(token), claim),
             },
-            methods: texts(token.get("amr")),
+            methods: string_values(token.get("amr")),
             user_info_failure,
         }
     }
@@ -85,7 +85,7 @@ pub(super) fn check_required(token: &Value, settings: &ProviderSettings) -> Resu
     let has_default =
         !settings.acr_values.is_empty() && !settings.required_claims.contains_key("acr");
     for (claim, accepted) in required.chain(has_default.then_some(("acr", &settings.acr_values))) {
-        let found = texts(find_claim(token, claim));
+        let found = string_values(find_claim(token, claim));
         if !found.iter().any(|value| accepted.contains(value)) {
             return Err(Refusal::RequiredClaim {
                 claim: claim.to_owned(),
@@ -112,7 +112,7 @@ fn find_claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
-    let mut groups = texts(find_claim(claims, claim));
+    let mut groups = string_values(find_claim(claims, claim));
     // A provider that omits the groups refers to them as distributed claims (OpenID Connect Core, 5.6.2).
     let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
     if groups.len() > MAX_GROUPS || (groups.is_empty() && is_elsewhere) {
@@ -123,7 +123,7 @@ fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
 }
 
 /// Returns the values of a claim that is a string or an array of strings.
-pub(super) fn texts(claim: Option<&Value>) -> Vec<String> {
+pub(super) fn string_values(claim: Option<&Value>) -> Vec<String> {
     match claim {
         Some(Value::String(one)) => vec![one.clone()],
         Some(Value::Array(all)) => {

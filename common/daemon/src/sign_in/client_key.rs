@@ -79,7 +79,7 @@ impl ClientKey {
             "iss": settings.client,
             "sub": settings.client,
             "aud": token_endpoint,
-            "jti": Secret::draw()?.reveal(),
+            "jti": Secret::generate()?.reveal(),
             "iat": now,
             "exp": now + ASSERTION_SECONDS,
         });

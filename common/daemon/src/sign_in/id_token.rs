@@ -5,12 +5,12 @@ use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Header, Validation};
 use serde_json::{Value, json};
 
-use super::claims::texts;
+use super::claims::string_values;
 use super::refusal::Refusal;
 use super::settings::ProviderSettings;
 
 /// Maximum difference between the provider's clock and the local one, in seconds.
-pub const SKEW: i64 = 120;
+pub const MAX_CLOCK_SKEW: i64 = 120;
 
 /// Maximum age of a token, in seconds. Tokens are freshly issued, but Entra ID backdates them by five minutes.
 const MAX_AGE: i64 = 600;
@@ -33,7 +33,7 @@ pub fn check(
     nonce: &str,
     now: i64,
 ) -> Result<Value, Refusal> {
-    let claims = signed(token, keys)?;
+    let claims = verify_signature(token, keys)?;
     check_parties(&claims, settings)?;
     if claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
         return Err(Refusal::Token("it belongs to another sign-in"));
@@ -53,9 +53,11 @@ pub fn check_user_info(
     let claims = match serde_json::from_slice::<Value>(body) {
         Ok(claims) => claims,
         Err(_) => {
-            let claims = signed(String::from_utf8_lossy(body).trim(), keys);
+            let claims = verify_signature(String::from_utf8_lossy(body).trim(), keys);
             let claims = claims.map_err(|_| {
-                Refusal::unfit("its UserInfo is neither JSON nor signed with one of its keys")
+                Refusal::misconfigured(
+                    "its UserInfo is neither JSON nor signed with one of its keys",
+                )
             })?;
             check_parties(&claims, settings)?;
             claims
@@ -74,7 +76,7 @@ pub fn check_logout(
     settings: &ProviderSettings,
     now: i64,
 ) -> Result<(String, i64), Refusal> {
-    logout_claims(&signed(token, keys)?, settings, now)
+    logout_claims(&verify_signature(token, keys)?, settings, now)
 }
 
 /// Checks all of a logout token but its signature, so that an arbitrary request causes no call to the provider.
@@ -105,7 +107,7 @@ fn check_parties(claims: &Value, settings: &ProviderSettings) -> Result<(), Refu
     if claims.get("iss").and_then(Value::as_str) != Some(settings.issuer.as_str()) {
         return Err(Refusal::Token("it names another issuer"));
     }
-    let audiences = texts(claims.get("aud"));
+    let audiences = string_values(claims.get("aud"));
     let is_ours = match claims.get("azp") {
         Some(party) => party.as_str() == Some(settings.client.as_str()),
         None => audiences.len() == 1,
@@ -136,7 +138,7 @@ fn header(token: &str) -> Result<Header, Refusal> {
 }
 
 /// Verifies a token's signature against `keys` and returns its claims. Keys and URLs embedded in the token are ignored.
-fn signed(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
+fn verify_signature(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
     let header = header(token)?;
     // The callers validate the claims, with a specific error for each.
     let mut signature_alone = Validation::new(header.alg);
@@ -150,7 +152,7 @@ fn signed(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
 
 /// A published key, if it is meant for such a signature.
 fn key_for(header: &Header, key: &Value) -> Option<DecodingKey> {
-    let allows = |field: &str, wanted: Value| key.get(field).is_none_or(|said| *said == wanted);
+    let allows = |field: &str, wanted: Value| key.get(field).is_none_or(|value| *value == wanted);
     let is_named = header.kid.as_ref().is_none_or(|kid| allows("kid", json!(kid)));
     if !(is_named && allows("use", json!("sig")) && allows("alg", json!(header.alg))) {
         return None;
@@ -162,12 +164,15 @@ fn key_for(header: &Header, key: &Value) -> Option<DecodingKey> {
 fn check_time(claims: &Value, now: i64) -> Result<(), Refusal> {
     // Seconds from now. A time may have a fraction; the cast saturates.
     let time = |key: &str| Some((claims.get(key)?.as_f64()? as i64).saturating_sub(now));
-    let (Some(made), Some(ends)) = (time("iat"), time("exp")) else {
+    let (Some(issued), Some(expires)) = (time("iat"), time("exp")) else {
         return Err(Refusal::Token("it lacks an issue time or an expiry time"));
     };
-    if (-MAX_AGE..=SKEW).contains(&made) && ends > -SKEW && time("nbf").unwrap_or(made) <= SKEW {
+    if (-MAX_AGE..=MAX_CLOCK_SKEW).contains(&issued)
+        && expires > -MAX_CLOCK_SKEW
+        && time("nbf").unwrap_or(issued) <= MAX_CLOCK_SKEW
+    {
         return Ok(());
     }
-    let side = if made > 0 { "future" } else { "past" };
-    Err(Refusal::Clock { minutes: made.unsigned_abs().saturating_add(30) / 60, side })
+    let side = if issued > 0 { "future" } else { "past" };
+    Err(Refusal::Clock { minutes: issued.unsigned_abs().saturating_add(30) / 60, side })
 }

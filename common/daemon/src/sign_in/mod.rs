@@ -5,10 +5,10 @@
 //! requests. Sign-in is stateless, so one process may begin it and another finish it. This module is independent of
 //! pages, cookies and authorisation.
 
-pub mod bounds;
 mod claims;
 mod client_key;
 mod id_token;
+pub mod limits;
 mod provider;
 mod refusal;
 mod secret;
@@ -20,7 +20,7 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use serde::Deserialize;
 
-use self::bounds::{Calls, Logged, Redeemed};
+use self::limits::{CallLimiter, RedeemedSignIns, RefusalLogThrottle};
 use self::provider::Provider;
 use self::refusal::one_line;
 
@@ -49,17 +49,17 @@ const MAX_NEXT: usize = 200;
 /// A site's client of the provider.
 pub struct RelyingParty {
     provider: Arc<Provider>,
-    beginning: Calls,
-    finishing: Calls,
-    signing_out: Calls,
-    redeemed: Redeemed,
-    logged: Logged,
+    beginning: CallLimiter,
+    finishing: CallLimiter,
+    signing_out: CallLimiter,
+    redeemed: RedeemedSignIns,
+    logged: RefusalLogThrottle,
 }
 
 /// The query parameters of the provider's redirect.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Returned {
+pub struct CallbackParams {
     /// Must match the browser's cookie before any other field is trusted: see [`Secret::has_state`].
     pub state: String,
     code: Option<String>,
@@ -76,8 +76,9 @@ impl RelyingParty {
     /// Which file cannot be used.
     pub fn new(settings: &ProviderSettings, folder: &Path, site: String) -> anyhow::Result<Self> {
         let provider = Arc::new(Provider::new(settings, folder, site)?);
-        let (beginning, finishing, signing_out) = (Calls::new(), Calls::new(), Calls::new());
-        let (redeemed, logged) = (Redeemed::default(), Logged::default());
+        let (beginning, finishing, signing_out) =
+            (CallLimiter::new(), CallLimiter::new(), CallLimiter::new());
+        let (redeemed, logged) = (RedeemedSignIns::default(), RefusalLogThrottle::default());
         Ok(Self { provider, beginning, finishing, signing_out, redeemed, logged })
     }
 
@@ -90,7 +91,7 @@ impl RelyingParty {
         self.provider
             .keys()
             .and_then(|_| self.provider.check_credentials())
-            .map_err(|refusal| refusal.for_operators())
+            .map_err(|refusal| refusal.operator_message())
     }
 
     /// Returns the authorization URL. State, nonce and PKCE verifier are derived from `browser`, a secret that only the
@@ -101,7 +102,7 @@ impl RelyingParty {
     /// If the provider cannot be asked.
     pub async fn begin(&self, browser: Secret, has_signed_out: bool) -> Result<String, Refusal> {
         let provider = self.provider.clone();
-        self.beginning.make(move || provider.address(&browser, has_signed_out)).await
+        self.beginning.run(move || provider.authorization_url(&browser, has_signed_out)).await
     }
 
     /// Completes a sign-in from the provider's redirect, and returns the user and their ID token. Only one attempt is
@@ -112,10 +113,10 @@ impl RelyingParty {
     pub async fn finish(
         &self,
         browser: Secret,
-        returned: Returned,
+        returned: CallbackParams,
     ) -> Result<(Claims, Secret), Refusal> {
         if !browser.has_state(&returned.state) {
-            return Err(Refusal::NotBegun);
+            return Err(Refusal::UnknownSignIn);
         }
         // RFC 9207.
         if returned.iss.is_some_and(|issuer| issuer != self.provider.settings.issuer) {
@@ -125,9 +126,9 @@ impl RelyingParty {
             let words = returned.error_description.map(|words| format!(" ({words})"));
             return Err(Refusal::Declined(one_line(error + &words.unwrap_or_default())));
         }
-        let code = returned.code.ok_or(Refusal::NotBegun)?;
+        let code = returned.code.ok_or(Refusal::UnknownSignIn)?;
         if !self.redeemed.is_first(&browser) {
-            return Err(Refusal::NotBegun);
+            return Err(Refusal::UnknownSignIn);
         }
         let provider = self.provider.clone();
         let call = move || {
@@ -154,7 +155,7 @@ impl RelyingParty {
             let user_info = body.and_then(|body| body.map(check).transpose());
             Ok((Claims::new(&verified, &user_info, settings), tokens.id_token))
         };
-        self.finishing.make(call).await
+        self.finishing.run(call).await
     }
 
     /// Returns the URL that ends the browser's session at the provider; `None` if the provider or the settings do not
@@ -167,7 +168,7 @@ impl RelyingParty {
         id_token: Option<Secret>,
     ) -> Result<Option<String>, Refusal> {
         let provider = self.provider.clone();
-        self.beginning.make(move || provider.sign_out_address(id_token.as_ref())).await
+        self.beginning.run(move || provider.sign_out_address(id_token.as_ref())).await
     }
 
     /// Verifies a logout token (OpenID Connect Back-Channel Logout). Returns its subject, and the time in Unix seconds up to
@@ -181,15 +182,15 @@ impl RelyingParty {
         let check = move || {
             id_token::check_logout(&logout_token, &provider.keys()?, &provider.settings, unix_now())
         };
-        let (subject, made_at) = self.signing_out.make(check).await?;
-        Ok((subject, made_at.saturating_add(id_token::SKEW)))
+        let (subject, made_at) = self.signing_out.run(check).await?;
+        Ok((subject, made_at.saturating_add(id_token::MAX_CLOCK_SKEW)))
     }
 
     /// Logs why a sign-in was refused, with a rate limit. `subject` is the user's identifier at the provider.
     pub fn log(&self, refusal: &Refusal, subject: Option<&str>) {
         if let Some(left_out) = self.logged.next(refusal, Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
-            tracing::warn!(subject, left_out, "a sign-in failed: {}", refusal.for_operators());
+            tracing::warn!(subject, left_out, "a sign-in failed: {}", refusal.operator_message());
         }
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::https::{Answer, Client, safe_address};
+use crate::https::{Client, HttpResponse, parse_secure_url};
 use anyhow::anyhow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -20,11 +20,11 @@ use super::settings::{ProviderSettings, SignOutMethod};
 use super::unix_now;
 
 /// Timeout of one request. Four requests fit within the time limit of a page.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the discovery document is cached. The time is short so that this site, not the browser, reports a provider
 /// outage.
-const KEPT: Duration = Duration::from_secs(10);
+const DISCOVERY_CACHE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A client for the organisation's identity provider.
 pub struct Provider {
@@ -34,7 +34,7 @@ pub struct Provider {
     key_file: Option<PathBuf>,
     /// The site's address, without a slash at the end.
     site: String,
-    described: Mutex<Option<(Instant, Arc<Endpoints>)>>,
+    cached_endpoints: Mutex<Option<(Instant, Arc<Endpoints>)>>,
 }
 
 /// Endpoints and capabilities from the provider's discovery document.
@@ -59,14 +59,14 @@ impl Provider {
     /// Creates the client and validates the configured files, whose paths are relative to `folder`.
     pub fn new(settings: &ProviderSettings, folder: &Path, site: String) -> anyhow::Result<Self> {
         let authorities = settings.ca_file.as_ref().map(|path| folder.join(path));
-        let client = Client::new(authorities.as_deref(), PATIENCE);
+        let client = Client::new(authorities.as_deref(), REQUEST_TIMEOUT);
         let provider = Self {
             settings: settings.clone(),
             client: client.map_err(|problem| anyhow!("sign_in.ca_file: {problem}"))?,
             secret_file: settings.client_secret_file.as_ref().map(|path| folder.join(path)),
             key_file: settings.client_key_file.as_ref().map(|path| folder.join(path)),
             site,
-            described: Mutex::default(),
+            cached_endpoints: Mutex::default(),
         };
         provider.secret().map_err(anyhow::Error::msg)?;
         provider.key().map_err(anyhow::Error::msg)?;
@@ -75,7 +75,11 @@ impl Provider {
 
     /// Returns the URL at which a browser signs in. If the browser `has_signed_out`, the provider must not reuse the
     /// session of the last person.
-    pub fn address(&self, browser: &Secret, has_signed_out: bool) -> Result<String, Refusal> {
+    pub fn authorization_url(
+        &self,
+        browser: &Secret,
+        has_signed_out: bool,
+    ) -> Result<String, Refusal> {
         let mut address = self.endpoints()?.authorization.clone();
         let more = self.settings.scopes.iter().filter(|scope| *scope != "openid");
         let scopes = more.fold("openid".to_owned(), |all, scope| format!("{all} {scope}"));
@@ -117,28 +121,30 @@ impl Provider {
 
     /// Exchanges an authorization code for tokens.
     pub fn redeem(&self, browser: &Secret, code: &str) -> Result<Tokens, Refusal> {
-        let (status, said) = self.request_tokens(browser, code)?;
-        let text = |key: &str| said.get(key).and_then(Value::as_str);
+        let (status, document) = self.request_tokens(browser, code)?;
+        let text = |key: &str| document.get(key).and_then(Value::as_str);
         match (status, text("id_token"), text("error")) {
             (200, Some(token), _) => Ok(Tokens {
-                id_token: Secret::of(token),
-                access_token: text("access_token").map(Secret::of),
+                id_token: Secret::new(token),
+                access_token: text("access_token").map(Secret::new),
             }),
-            (_, _, Some("invalid_grant")) => Err(Refusal::NotBegun),
+            (_, _, Some("invalid_grant")) => Err(Refusal::UnknownSignIn),
             // Omit the error description, because some providers echo the request in it.
-            (_, _, Some(error)) => Err(Refusal::unfit(format!(
+            (_, _, Some(error)) => Err(Refusal::misconfigured(format!(
                 "it answers \"{error}\" to this site's client ID and credentials"
             ))),
-            _ => Err(Refusal::unfit(format!("it answers with status {status} and no ID token"))),
+            _ => Err(Refusal::misconfigured(format!(
+                "it answers with status {status} and no ID token"
+            ))),
         }
     }
 
     /// Checks the client's secret or key by redeeming a code that does not exist: a provider authenticates the client before
     /// it looks at the code (RFC 6749, 4.1.3 and 5.2).
     pub fn check_credentials(&self) -> Result<(), Refusal> {
-        let unknown = Secret::draw().map_err(Refusal::Here)?;
-        let (status, said) = self.request_tokens(&unknown, &unknown.state())?;
-        let is_refused = match said.get("error").and_then(Value::as_str) {
+        let unknown = Secret::generate().map_err(Refusal::Internal)?;
+        let (status, document) = self.request_tokens(&unknown, &unknown.state())?;
+        let is_refused = match document.get("error").and_then(Value::as_str) {
             Some("invalid_client" | "unauthorized_client") => true,
             Some("invalid_grant") => false,
             _ => status == 401,
@@ -148,7 +154,7 @@ impl Provider {
         }
         let setting =
             if self.key_file.is_some() { "client_key_file" } else { "client_secret_file" };
-        Err(Refusal::unfit(format!(
+        Err(Refusal::misconfigured(format!(
             "the provider refuses the client (invalid_client): check sign_in.client and sign_in.{setting}"
         )))
     }
@@ -159,9 +165,9 @@ impl Provider {
             return Ok(None);
         };
         let header = Zeroizing::new(format!("Bearer {}", access_token.reveal()));
-        match available(&address, self.client.get_authorized(&address, &header))? {
-            Answer { status: 200, body } => Ok(Some(body)),
-            Answer { status, .. } => Err(Refusal::unfit(format!(
+        match check_available(&address, self.client.get_authorized(&address, &header))? {
+            HttpResponse { status: 200, body } => Ok(Some(body)),
+            HttpResponse { status, .. } => Err(Refusal::misconfigured(format!(
                 "its UserInfo endpoint answers with status {status}; check sign_in.scopes, or set sign_in.userinfo = false"
             ))),
         }
@@ -169,9 +175,9 @@ impl Provider {
 
     /// Fetches the provider's current signing keys, as JSON Web Keys.
     pub fn keys(&self) -> Result<Vec<Value>, Refusal> {
-        let said = self.document(&self.endpoints()?.keys)?;
-        let keys = said.get("keys").and_then(Value::as_array).filter(|keys| !keys.is_empty());
-        keys.cloned().ok_or_else(|| Refusal::unfit("it publishes no keys"))
+        let document = self.fetch_document(&self.endpoints()?.keys)?;
+        let keys = document.get("keys").and_then(Value::as_array).filter(|keys| !keys.is_empty());
+        keys.cloned().ok_or_else(|| Refusal::misconfigured("it publishes no keys"))
     }
 
     fn redirect_uri(&self) -> String {
@@ -183,11 +189,11 @@ impl Provider {
         let (endpoints, verifier, redirect_uri) =
             (self.endpoints()?, browser.verifier(), self.redirect_uri());
         let (client, secret) =
-            (self.settings.client.as_str(), self.secret().map_err(Refusal::Here)?);
-        let key = self.key().map_err(Refusal::Here)?;
+            (self.settings.client.as_str(), self.secret().map_err(Refusal::Internal)?);
+        let key = self.key().map_err(Refusal::Internal)?;
         let assertion =
             key.map(|key| key.assertion(&self.settings, endpoints.token.as_str(), unix_now()));
-        let assertion = assertion.transpose().map_err(Refusal::Here)?;
+        let assertion = assertion.transpose().map_err(Refusal::Internal)?;
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
@@ -196,7 +202,9 @@ impl Provider {
         ];
         let mut header = None;
         match &secret {
-            Some(secret) if !endpoints.wants_secret_in_form => header = Some(basic(client, secret)),
+            Some(secret) if !endpoints.wants_secret_in_form => {
+                header = Some(basic_auth_header(client, secret))
+            }
             Some(secret) => {
                 form.extend([("client_id", client), ("client_secret", secret.as_str())])
             }
@@ -209,13 +217,15 @@ impl Provider {
             ]);
         }
         let header = header.as_ref().map(|header| header.as_str());
-        json(&endpoints.token, self.client.post(&endpoints.token, &form, header))
+        parse_json_response(&endpoints.token, self.client.post(&endpoints.token, &form, header))
     }
 
     fn endpoints(&self) -> Result<Arc<Endpoints>, Refusal> {
-        let lock = || self.described.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.cached_endpoints.lock().unwrap_or_else(PoisonError::into_inner);
         let known = lock().clone();
-        if let Some((_, endpoints)) = known.filter(|(at, _)| at.elapsed() < KEPT) {
+        if let Some((_, endpoints)) =
+            known.filter(|(at, _)| at.elapsed() < DISCOVERY_CACHE_LIFETIME)
+        {
             return Ok(endpoints);
         }
         let endpoints = Arc::new(self.discover()?);
@@ -226,20 +236,21 @@ impl Provider {
     fn discover(&self) -> Result<Endpoints, Refusal> {
         let issuer = &self.settings.issuer;
         let address = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let address = safe_address(&address).map_err(Refusal::unfit)?;
-        let said = self.document(&address)?;
-        let text = |key: &str| said.get(key).and_then(Value::as_str).unwrap_or_default();
+        let address = parse_secure_url(&address).map_err(Refusal::misconfigured)?;
+        let document = self.fetch_document(&address)?;
+        let text = |key: &str| document.get(key).and_then(Value::as_str).unwrap_or_default();
         if text("issuer") != issuer {
             let own = text("issuer");
-            return Err(Refusal::unfit(format!(
+            return Err(Refusal::misconfigured(format!(
                 "it calls itself \"{own}\", and this site expects \"{issuer}\""
             )));
         }
-        let endpoint = |key: &str| match safe_address(text(key)) {
+        let endpoint = |key: &str| match parse_secure_url(text(key)) {
             Ok(url) if url.scheme() == "https" || url.scheme() == address.scheme() => Ok(url),
-            _ => Err(Refusal::unfit(format!("its {key} is not an https address"))),
+            _ => Err(Refusal::misconfigured(format!("its {key} is not an https address"))),
         };
-        let methods = said.get("token_endpoint_auth_methods_supported").and_then(Value::as_array);
+        let methods =
+            document.get("token_endpoint_auth_methods_supported").and_then(Value::as_array);
         let takes = |method: &str| methods.is_some_and(|all| all.iter().any(|one| one == method));
         Ok(Endpoints {
             authorization: endpoint("authorization_endpoint")?,
@@ -252,10 +263,10 @@ impl Provider {
         })
     }
 
-    fn document(&self, address: &Url) -> Result<Value, Refusal> {
-        match json(address, self.client.get(address))? {
-            (200, said) if said.is_object() => Ok(said),
-            (status, _) => Err(Refusal::unfit(format!(
+    fn fetch_document(&self, address: &Url) -> Result<Value, Refusal> {
+        match parse_json_response(address, self.client.get(address))? {
+            (200, document) if document.is_object() => Ok(document),
+            (status, _) => Err(Refusal::misconfigured(format!(
                 "{address} answers with status {status}, and not as a provider does"
             ))),
         }
@@ -278,22 +289,28 @@ impl Provider {
 }
 
 /// Returns the status and the parsed body, which is null if it is not JSON.
-fn json(address: &Url, answer: Result<Answer, String>) -> Result<(u16, Value), Refusal> {
-    let Answer { status, body } = available(address, answer)?;
+fn parse_json_response(
+    address: &Url,
+    answer: Result<HttpResponse, String>,
+) -> Result<(u16, Value), Refusal> {
+    let HttpResponse { status, body } = check_available(address, answer)?;
     Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
 }
 
 /// Returns the response, or an error if the provider is unreachable or overloaded.
-fn available(address: &Url, answer: Result<Answer, String>) -> Result<Answer, Refusal> {
-    let answer = answer.map_err(|why| Refusal::Away(format!("{address}: {why}")))?;
+fn check_available(
+    address: &Url,
+    answer: Result<HttpResponse, String>,
+) -> Result<HttpResponse, Refusal> {
+    let answer = answer.map_err(|why| Refusal::ProviderUnavailable(format!("{address}: {why}")))?;
     if answer.status >= 500 || answer.status == 429 {
-        return Err(Refusal::Away(format!("{address}: status {}", answer.status)));
+        return Err(Refusal::ProviderUnavailable(format!("{address}: status {}", answer.status)));
     }
     Ok(answer)
 }
 
 /// Builds the HTTP Basic header that authenticates the client (RFC 6749, 2.3.1).
-fn basic(client: &str, secret: &str) -> Zeroizing<String> {
+fn basic_auth_header(client: &str, secret: &str) -> Zeroizing<String> {
     let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     let both = Zeroizing::new(format!("{}:{}", encoded(client), encoded(secret)));
     Zeroizing::new(format!("Basic {}", STANDARD.encode(both.as_bytes())))

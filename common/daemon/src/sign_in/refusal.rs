@@ -12,18 +12,18 @@ pub enum Refusal {
     #[error(
         "Your organisation's sign-in cannot be reached from this site. Try again in a few minutes."
     )]
-    Away(String),
+    ProviderUnavailable(String),
     /// An error occurred at this site. The cause is only logged.
     #[error("Sign-in to this site is unavailable at the moment. The site's log has the reason.")]
-    Here(String),
+    Internal(String),
     /// The provider's response does not match the settings.
     #[error("Your organisation's sign-in and this site are not set up for each other: {0}.")]
-    Unfit(String),
+    Misconfigured(String),
     /// The callback belongs to another browser or is a replay.
     #[error(
         "This sign-in was not started in this browser, took too long, or has already ended. Sign in again with cookies enabled."
     )]
-    NotBegun,
+    UnknownSignIn,
     /// The provider denied the request.
     #[error("Your organisation's sign-in has denied access. Its reason: {0}.")]
     Declined(String),
@@ -75,11 +75,11 @@ pub enum Refusal {
 
 impl Refusal {
     /// Returns the message for operators, with details that are hidden from unauthenticated users.
-    pub fn for_operators(&self) -> String {
+    pub fn operator_message(&self) -> String {
         match self {
-            Self::Away(why) => format!("the provider cannot be reached: {why}"),
-            Self::Here(why) => why.clone(),
-            Self::Unfit(why) => why.clone(),
+            Self::ProviderUnavailable(why) => format!("the provider cannot be reached: {why}"),
+            Self::Internal(why) => why.clone(),
+            Self::Misconfigured(why) => why.clone(),
             other => other.to_string(),
         }
     }
@@ -87,15 +87,17 @@ impl Refusal {
     /// Returns the HTTP status of the error page.
     pub fn status(&self) -> http::StatusCode {
         match self {
-            Self::Away(_) | Self::Here(_) => http::StatusCode::SERVICE_UNAVAILABLE,
-            Self::NotBegun => http::StatusCode::BAD_REQUEST,
+            Self::ProviderUnavailable(_) | Self::Internal(_) => {
+                http::StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::UnknownSignIn => http::StatusCode::BAD_REQUEST,
             _ => http::StatusCode::FORBIDDEN,
         }
     }
 
     /// Creates an error for a mismatch between the provider and the settings.
-    pub(super) fn unfit(why: impl std::fmt::Display) -> Self {
-        Self::Unfit(one_line(why.to_string()))
+    pub(super) fn misconfigured(why: impl std::fmt::Display) -> Self {
+        Self::Misconfigured(one_line(why.to_string()))
     }
 }
 

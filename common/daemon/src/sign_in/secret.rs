@@ -16,14 +16,15 @@ impl Secret {
     ///
     /// # Errors
     /// If the random number generator fails.
-    pub fn draw() -> Result<Self, String> {
+    pub fn generate() -> Result<Self, String> {
         let mut bytes = Zeroizing::new([0; 32]);
-        aws_lc_rs::rand::fill(bytes.as_mut_slice()).map_err(|_| "the random number generator failed")?;
-        Ok(Self::of(hex::encode(bytes.as_slice())))
+        aws_lc_rs::rand::fill(bytes.as_mut_slice())
+            .map_err(|_| "the random number generator failed")?;
+        Ok(Self::new(hex::encode(bytes.as_slice())))
     }
 
     /// Wraps an existing secret, such as one presented by a client.
-    pub fn of(text: impl Into<String>) -> Self {
+    pub fn new(text: impl Into<String>) -> Self {
         Self(Zeroizing::new(text.into()))
     }
 
@@ -77,7 +78,7 @@ mod tests {
     fn the_challenge_is_that_of_rfc_7636_and_no_address_shows_the_verifier() {
         let known = challenge("dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk");
         assert_eq!(known, "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM");
-        let (one, other) = (Secret::draw().unwrap(), Secret::draw().unwrap());
+        let (one, other) = (Secret::generate().unwrap(), Secret::generate().unwrap());
         assert!(one.has_state(&one.state()) && !other.has_state(&one.state()));
         assert!(![one.state(), one.nonce()].contains(&one.verifier()));
     }

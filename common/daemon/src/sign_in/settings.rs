@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::https::safe_address;
+use crate::https::parse_secure_url;
 
 /// Marks a person's name in the settings as a subject, whatever it looks like.
 const SUBJECT_PREFIX: &str = "sub:";
@@ -130,7 +130,7 @@ impl ProviderSettings {
     /// # Errors
     /// The first mistake, beginning with `sign_in`.
     pub fn check(&self) -> Result<(), String> {
-        let issuer = safe_address(&self.issuer).map_err(|e| format!("sign_in.issuer: {e}"))?;
+        let issuer = parse_secure_url(&self.issuer).map_err(|e| format!("sign_in.issuer: {e}"))?;
         if issuer.query().is_some() || self.issuer.contains("/.well-known/") {
             return Err(
                 "sign_in.issuer: the provider's address alone, without `?` or /.well-known/".into(),

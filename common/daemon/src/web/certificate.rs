@@ -14,10 +14,10 @@ use tributary_transport::pki::credentials::private_key;
 use tributary_transport::pki::tls;
 use zeroize::Zeroizing;
 
-use crate::https::certificates;
+use crate::https::read_certificates;
 
 /// Minimum interval between checks for changed files.
-const LOOK: Duration = Duration::from_secs(10);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// TLS settings of a listener for web pages.
 pub type Tls = Arc<ServerConfig>;
@@ -27,47 +27,47 @@ pub type Tls = Arc<ServerConfig>;
 ///
 /// # Errors
 /// If either file is unreadable or invalid.
-pub fn tls_of(certificate: &Path, key: &Path) -> Result<Tls, String> {
-    let shown = Shown::load(certificate.to_owned(), key.to_owned())?;
+pub fn load_tls_config(certificate: &Path, key: &Path) -> Result<Tls, String> {
+    let resolver = ReloadingCertificate::load(certificate.to_owned(), key.to_owned())?;
     let builder = ServerConfig::builder_with_provider(tls::provider())
         .with_protocol_versions(&[&TLS13, &TLS12])
         .map_err(|error| error.to_string())?;
-    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(shown));
+    let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }
 
 /// The current certificate and the files from which it is loaded.
-struct Shown {
+struct ReloadingCertificate {
     certificate: PathBuf,
     key: PathBuf,
-    newest: Mutex<Newest>,
+    newest: Mutex<LoadedCertificate>,
 }
 
-struct Newest {
+struct LoadedCertificate {
     pair: Arc<CertifiedKey>,
-    written: Written,
-    looked: Instant,
+    written: ModificationTimes,
+    checked_at: Instant,
 }
 
 /// Modification times of the certificate file and the key file.
-type Written = [Option<SystemTime>; 2];
+type ModificationTimes = [Option<SystemTime>; 2];
 
-impl Shown {
+impl ReloadingCertificate {
     fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
         let written = written(&certificate, &key);
         let pair = Arc::new(pair(&certificate, &key)?);
-        let newest = Mutex::new(Newest { pair, written, looked: Instant::now() });
+        let newest = Mutex::new(LoadedCertificate { pair, written, checked_at: Instant::now() });
         Ok(Self { certificate, key, newest })
     }
 
     /// Returns the newest valid certificate and key. The old pair stays in use while the files are being replaced.
     fn newest(&self, now: Instant) -> Arc<CertifiedKey> {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.saturating_duration_since(newest.looked) < LOOK {
+        if now.saturating_duration_since(newest.checked_at) < RELOAD_INTERVAL {
             return newest.pair.clone();
         }
-        newest.looked = now;
+        newest.checked_at = now;
         let written = written(&self.certificate, &self.key);
         if written != newest.written {
             match pair(&self.certificate, &self.key) {
@@ -84,24 +84,24 @@ impl Shown {
     }
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for ReloadingCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.newest(Instant::now()))
     }
 }
 
-impl fmt::Debug for Shown {
+impl fmt::Debug for ReloadingCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Shown({})", self.certificate.display())
     }
 }
 
-fn written(certificate: &Path, key: &Path) -> Written {
+fn written(certificate: &Path, key: &Path) -> ModificationTimes {
     [certificate, key].map(|path| std::fs::metadata(path).and_then(|about| about.modified()).ok())
 }
 
 fn pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, String> {
-    let chain = certificates(certificate)?;
+    let chain = read_certificates(certificate)?;
     // Do not check the key's permissions: the renewal tool sets them, and often allows a group to read it.
     let pem = Zeroizing::new(tributary_files::read_text(key).map_err(|error| error.to_string())?);
     let private = private_key(&pem)
@@ -136,28 +136,39 @@ pub(super) mod tests {
     fn a_new_certificate_is_taken_over_and_half_a_one_is_not() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = write(folder.path(), 1);
-        let shown = Shown::load(certificate.clone(), key).unwrap();
+        let resolver = ReloadingCertificate::load(certificate.clone(), key).unwrap();
         let now = Instant::now();
-        let first = shown.newest(now);
+        let first = resolver.newest(now);
         put(&certificate, "half", 2);
-        assert!(Arc::ptr_eq(&first, &shown.newest(now)), "not looked at yet");
-        assert!(Arc::ptr_eq(&first, &shown.newest(now + LOOK)), "the old one goes on");
+        assert!(Arc::ptr_eq(&first, &resolver.newest(now)), "not looked at yet");
+        assert!(
+            Arc::ptr_eq(&first, &resolver.newest(now + RELOAD_INTERVAL)),
+            "the old one goes on"
+        );
         write(folder.path(), 3);
-        let second = shown.newest(now + 2 * LOOK);
+        let second = resolver.newest(now + 2 * RELOAD_INTERVAL);
         assert_ne!(first.cert, second.cert);
-        assert!(Arc::ptr_eq(&second, &shown.newest(now + 3 * LOOK)));
+        assert!(Arc::ptr_eq(&second, &resolver.newest(now + 3 * RELOAD_INTERVAL)));
     }
 
     #[test]
     fn the_file_that_cannot_be_used_is_named() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = write(folder.path(), 1);
-        tls_of(&certificate, &key).unwrap();
+        load_tls_config(&certificate, &key).unwrap();
         let none = folder.path().join("none.pem");
-        assert!(tls_of(&none, &key).unwrap_err().contains("none.pem"));
-        assert!(tls_of(&certificate, &certificate).unwrap_err().contains("no readable private"));
+        assert!(load_tls_config(&none, &key).unwrap_err().contains("none.pem"));
+        assert!(
+            load_tls_config(&certificate, &certificate)
+                .unwrap_err()
+                .contains("no readable private")
+        );
         let other = tempfile::tempdir().unwrap();
         let (_, foreign) = write(other.path(), 1);
-        assert!(tls_of(&certificate, &foreign).unwrap_err().contains("cannot be used together"));
+        assert!(
+            load_tls_config(&certificate, &foreign)
+                .unwrap_err()
+                .contains("cannot be used together")
+        );
     }
 }

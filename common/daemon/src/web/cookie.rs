@@ -40,7 +40,7 @@ impl Cookie {
     }
 
     /// Adds a header to the response that deletes the cookie.
-    pub fn forget(&self, answer: impl IntoResponse) -> Response {
+    pub fn clear(&self, answer: impl IntoResponse) -> Response {
         self.set("", 0, answer)
     }
 }

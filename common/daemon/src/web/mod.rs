@@ -8,7 +8,7 @@ mod cookie;
 mod page_content;
 mod sessions;
 mod site;
-mod stalling;
+mod write_timeout;
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -33,33 +33,33 @@ use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 use tributary_transport::server::slots::ConnectionSlots;
 
-use self::stalling::Stalling;
+use self::write_timeout::WriteTimeout;
 
-pub use self::certificate::{Tls, tls_of};
+pub use self::certificate::{Tls, load_tls_config};
 pub use self::cookie::Cookie;
 pub use self::page_content::PageContent;
-pub use self::sessions::{Session, Sessions, stay, to_first_page};
+pub use self::sessions::{Session, Sessions, ignore_sign_out_get, redirect_home};
 pub use self::site::check_site;
 
 /// Maximum number of concurrent connections. Further ones wait in the listen backlog.
-const CONNECTIONS: usize = 128;
+const MAX_CONNECTIONS: usize = 128;
 /// Maximum number of concurrent connections per address. A proxy on the loopback address is exempt.
-const CONNECTIONS_PER_ADDRESS: usize = 32;
+const MAX_CONNECTIONS_PER_ADDRESS: usize = 32;
 /// Time limit for the TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for receiving the request line and headers.
-const HEADERS: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for reading the request body and starting the response.
-const ANSWER: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which a client that reads none of the response is disconnected.
-const STALL: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which any connection is closed. It allows for large downloads.
-const LIFETIME: Duration = Duration::from_secs(3600);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Maximum size of the request line and headers, in bytes. A URL may contain a long form's input, in which a
 /// percent-encoded character of most scripts takes nine bytes.
-const HEADER_BYTES: usize = 48 * 1024;
+const MAX_HEADER_BYTES: usize = 48 * 1024;
 /// Maximum size of a form body, in bytes.
-const BODY_BYTES: usize = 64 * 1024;
+const MAX_BODY_BYTES: usize = 64 * 1024;
 /// Delay after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -78,13 +78,13 @@ pub struct AllowScripts;
 /// Serves pages until the task is dropped. Every response gets security headers, and is not cached unless it sets
 /// `Cache-Control` itself.
 pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> Infallible {
-    let pages = pages.layer(DefaultBodyLimit::max(BODY_BYTES));
+    let pages = pages.layer(DefaultBodyLimit::max(MAX_BODY_BYTES));
     let acceptor = tls.map(TlsAcceptor::from);
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let addresses = ConnectionSlots::<IpAddr>::default();
     loop {
         // The semaphore is never closed.
-        let Ok(place) = places.clone().acquire_owned().await else { continue };
+        let Ok(permit) = permits.clone().acquire_owned().await else { continue };
         let (stream, remote) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -93,35 +93,37 @@ pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> In
                 continue;
             }
         };
-        let Some(slot) = addresses.take(&remote.ip(), places_of(remote.ip())) else { continue };
+        let Some(slot) = addresses.try_acquire(&remote.ip(), connection_limit(remote.ip())) else {
+            continue;
+        };
         let (acceptor, pages) = (acceptor.clone(), pages.clone());
         tokio::spawn(async move {
             let connection = async move {
-                let stream = Stalling::new(stream, STALL);
-                let Some(acceptor) = acceptor else { return answer_all(stream, pages).await };
+                let stream = WriteTimeout::new(stream, WRITE_TIMEOUT);
+                let Some(acceptor) = acceptor else { return serve_connection(stream, pages).await };
                 // A client that does not speak TLS gets no response.
-                let handshake = tokio::time::timeout(HANDSHAKE, acceptor.accept(stream));
+                let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream));
                 if let Ok(Ok(stream)) = handshake.await {
-                    answer_all(stream, pages).await;
+                    serve_connection(stream, pages).await;
                 }
             };
-            let _ = tokio::time::timeout(LIFETIME, connection).await;
-            drop((place, slot));
+            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
+            drop((permit, slot));
         });
     }
 }
 
 /// Returns the maximum number of concurrent connections from `address`.
-fn places_of(address: IpAddr) -> usize {
+fn connection_limit(address: IpAddr) -> usize {
     // A dual-stack listener sees 127.0.0.1 as ::ffff:127.0.0.1.
     match address.to_canonical().is_loopback() {
-        true => CONNECTIONS,
-        false => CONNECTIONS_PER_ADDRESS,
+        true => MAX_CONNECTIONS,
+        false => MAX_CONNECTIONS_PER_ADDRESS,
     }
 }
 
 /// Builds an HTML response. With `reload`, the browser refreshes the page after that many seconds.
-pub fn page(status: StatusCode, html: String, reload: Option<u32>) -> Response {
+pub fn html_response(status: StatusCode, html: String, reload: Option<u32>) -> Response {
     let mut response = (status, axum::response::Html(html)).into_response();
     if let Some(seconds) = reload {
         response.headers_mut().insert(REFRESH, seconds.into());
@@ -130,24 +132,29 @@ pub fn page(status: StatusCode, html: String, reload: Option<u32>) -> Response {
 }
 
 /// Builds a stylesheet response. It is cacheable because it changes only with the program.
-pub fn style(text: &'static str) -> Response {
+pub fn stylesheet_response(text: &'static str) -> Response {
     let headers = [(CONTENT_TYPE, "text/css; charset=utf-8"), (CACHE_CONTROL, "max-age=3600")];
     (headers, text).into_response()
 }
 
-async fn answer_all(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, pages: Router) {
+async fn serve_connection(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    pages: Router,
+) {
     let answers = service_fn(move |request: Request<hyper::body::Incoming>| {
         let pages = pages.clone();
-        async move { Ok::<_, Infallible>(answer(request.map(axum::body::Body::new), pages).await) }
+        async move {
+            Ok::<_, Infallible>(handle_request(request.map(axum::body::Body::new), pages).await)
+        }
     });
     let mut server = http1::Builder::new();
-    server.timer(TokioTimer::new()).header_read_timeout(HEADERS);
-    server.keep_alive(false).max_buf_size(HEADER_BYTES);
+    server.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    server.keep_alive(false).max_buf_size(MAX_HEADER_BYTES);
     // A client that disconnects affects only its own request.
     let _ = server.serve_connection(TokioIo::new(stream), answers).await;
 }
 
-async fn answer(request: Request, pages: Router) -> Response {
+async fn handle_request(request: Request, pages: Router) -> Response {
     let mut response = if is_sent_by_another_site(request.method(), request.headers()) {
         (StatusCode::FORBIDDEN, "this form was sent by another site\n").into_response()
     } else {
@@ -159,7 +166,7 @@ async fn answer(request: Request, pages: Router) -> Response {
             let text = "the request took too long: try again later\n";
             (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
         };
-        tokio::time::timeout(ANSWER, answered).await.unwrap_or_else(too_long)
+        tokio::time::timeout(RESPONSE_TIMEOUT, answered).await.unwrap_or_else(too_long)
     };
     let has_scripts = response.extensions().get::<AllowScripts>().is_some();
     let headers = response.headers_mut();

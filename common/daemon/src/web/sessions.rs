@@ -14,11 +14,11 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 
-use super::BODY_BYTES;
+use super::MAX_BODY_BYTES;
 use super::cookie::Cookie;
 
 /// Maximum number of sessions. A new session beyond it evicts the oldest.
-const MOST: usize = 1000;
+const MAX_SESSIONS: usize = 1000;
 /// How long a session lasts.
 const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
@@ -26,36 +26,36 @@ const LIFETIME: Duration = Duration::from_secs(8 * 3600);
 pub struct Sessions<T> {
     cookie: Cookie,
     /// Keyed by the hash of the secret, so that lookup timing reveals nothing about stored secrets.
-    all: Mutex<BTreeMap<[u8; 32], Kept<T>>>,
+    all: Mutex<BTreeMap<[u8; 32], StoredSession<T>>>,
 }
 
-struct Kept<T> {
+struct StoredSession<T> {
     session: Session<T>,
-    ends: Instant,
+    expires_at: Instant,
 }
 
 /// The session of a signed-in user.
 #[derive(Clone)]
 pub struct Session<T> {
     /// The signed-in user.
-    pub who: T,
+    pub user: T,
     /// The CSRF token that forms carry in the hidden field `token`.
     pub form_token: String,
 }
 
 /// Redirects to the home page, as after signing in or out.
-pub fn to_first_page() -> Response {
+pub fn redirect_home() -> Response {
     Redirect::to("/").into_response()
 }
 
 /// Handles a GET request for the sign-out form's URL by redirecting to the home page.
-pub async fn stay() -> Response {
-    to_first_page()
+pub async fn ignore_sign_out_get() -> Response {
+    redirect_home()
 }
 
 /// The CSRF field that every form contains.
 #[derive(Deserialize)]
-struct Signed {
+struct CsrfForm {
     token: String,
 }
 
@@ -75,34 +75,34 @@ impl<T: Clone + Send> Sessions<T> {
     ///
     /// # Errors
     /// If the random number generator fails.
-    pub fn enter(&self, headers: &HeaderMap, who: T) -> Result<Response, String> {
+    pub fn sign_in(&self, headers: &HeaderMap, user: T) -> Result<Response, String> {
         self.close(headers);
-        self.open_at(who, Instant::now())
+        self.open_at(user, Instant::now())
     }
 
-    /// Like [`Self::enter`], but responds with `page` instead of a redirect.
+    /// Like [`Self::sign_in`], but responds with `page` instead of a redirect.
     ///
     /// # Errors
     /// If the random number generator fails.
-    pub fn enter_with(
+    pub fn sign_in_with(
         &self,
         headers: &HeaderMap,
-        who: T,
+        user: T,
         page: Response,
     ) -> Result<Response, String> {
         self.close(headers);
-        self.open_with(who, Instant::now(), page)
+        self.open_with(user, Instant::now(), page)
     }
 
     /// Ends the sessions of all people who meet a condition.
     pub fn end_all(&self, is_meant: impl Fn(&T) -> bool) {
-        self.lock().retain(|_, kept| !is_meant(&kept.session.who));
+        self.lock().retain(|_, stored| !is_meant(&stored.session.user));
     }
 
     /// Ends the request's session and redirects to the home page.
-    pub fn leave(&self, headers: &HeaderMap) -> Response {
+    pub fn sign_out(&self, headers: &HeaderMap) -> Response {
         self.close(headers);
-        self.cookie.forget(to_first_page())
+        self.cookie.clear(redirect_home())
     }
 
     fn close(&self, headers: &HeaderMap) {
@@ -111,30 +111,32 @@ impl<T: Clone + Send> Sessions<T> {
         }
     }
 
-    fn open_at(&self, who: T, now: Instant) -> Result<Response, String> {
-        self.open_with(who, now, to_first_page())
+    fn open_at(&self, user: T, now: Instant) -> Result<Response, String> {
+        self.open_with(user, now, redirect_home())
     }
 
-    fn open_with(&self, who: T, now: Instant, page: Response) -> Result<Response, String> {
+    fn open_with(&self, user: T, now: Instant, page: Response) -> Result<Response, String> {
         let (secret, form_token) = (random()?, random()?);
-        let kept = Kept { session: Session { who, form_token }, ends: now + LIFETIME };
+        let stored =
+            StoredSession { session: Session { user, form_token }, expires_at: now + LIFETIME };
         let mut all = self.lock();
-        all.retain(|_, kept| kept.ends > now);
-        if all.len() >= MOST {
-            let oldest = all.iter().min_by_key(|(_, kept)| kept.ends).map(|(key, _)| *key);
+        all.retain(|_, stored| stored.expires_at > now);
+        if all.len() >= MAX_SESSIONS {
+            let oldest =
+                all.iter().min_by_key(|(_, stored)| stored.expires_at).map(|(key, _)| *key);
             oldest.and_then(|key| all.remove(&key));
         }
-        all.insert(hash(&secret), kept);
+        all.insert(hash(&secret), stored);
         Ok(self.cookie.set(&secret, LIFETIME.as_secs().cast_signed(), page))
     }
 
     fn find_at(&self, headers: &HeaderMap, now: Instant) -> Option<Session<T>> {
         let key = hash(self.cookie.read(headers)?);
         let all = self.lock();
-        all.get(&key).filter(|kept| kept.ends > now).map(|kept| kept.session.clone())
+        all.get(&key).filter(|stored| stored.expires_at > now).map(|stored| stored.session.clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], Kept<T>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], StoredSession<T>>> {
         // A panic in another thread does not invalidate the sessions.
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -142,7 +144,7 @@ impl<T: Clone + Send> Sessions<T> {
 
 impl<T> Session<T> {
     /// Whether a form carries this session's token.
-    pub fn allows(&self, token: &str) -> bool {
+    pub fn has_form_token(&self, token: &str) -> bool {
         constant_time::verify_slices_are_equal(self.form_token.as_bytes(), token.as_bytes()).is_ok()
     }
 
@@ -151,7 +153,7 @@ impl<T> Session<T> {
     /// # Errors
     /// `403` if the token or content type is wrong, and `413` if the body is too large.
     pub async fn check(&self, form: Request) -> Result<Request, StatusCode> {
-        self.check_up_to(BODY_BYTES, form).await
+        self.check_up_to(MAX_BODY_BYTES, form).await
     }
 
     /// Like [`Self::check`], for forms of up to `max_bytes`. The router's outermost layer must be a `DefaultBodyLimit`
@@ -159,12 +161,16 @@ impl<T> Session<T> {
     ///
     /// # Errors
     /// As [`Self::check`].
-    pub async fn check_up_to(&self, most: usize, form: Request) -> Result<Request, StatusCode> {
+    pub async fn check_up_to(
+        &self,
+        max_bytes: usize,
+        form: Request,
+    ) -> Result<Request, StatusCode> {
         let (parts, body) = form.into_parts();
-        let body = to_bytes(body, most).await.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?;
+        let body = to_bytes(body, max_bytes).await.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?;
         let form = || Request::from_parts(parts.clone(), Body::from(body.clone()));
-        match Form::<Signed>::from_request(form(), &()).await {
-            Ok(Form(signed)) if self.allows(&signed.token) => Ok(form()),
+        match Form::<CsrfForm>::from_request(form(), &()).await {
+            Ok(Form(signed)) if self.has_form_token(&signed.token) => Ok(form()),
             _ => Err(StatusCode::FORBIDDEN),
         }
     }
@@ -172,7 +178,8 @@ impl<T> Session<T> {
 
 fn random() -> Result<String, String> {
     let mut bytes = [0; 32];
-    aws_lc_rs::rand::fill(&mut bytes).map_err(|_| "the random number generator failed".to_owned())?;
+    aws_lc_rs::rand::fill(&mut bytes)
+        .map_err(|_| "the random number generator failed".to_owned())?;
     Ok(hex::encode(bytes))
 }
 
@@ -210,13 +217,13 @@ mod tests {
         assert!(text.starts_with("desk=") && text.contains("HttpOnly; SameSite=Strict"), "{text}");
         assert!(!text.contains("Secure"), "{text}");
         let (ada, bob) = (with_cookie(&ada), with_cookie(&bob));
-        let who = |headers: &HeaderMap, at| sessions.find_at(headers, at).map(|found| found.who);
-        assert_eq!((who(&ada, now), who(&bob, now)), (Some("ada"), Some("bob")));
-        assert_eq!(who(&HeaderMap::new(), now), None);
-        let gone = sessions.leave(&ada);
+        let user = |headers: &HeaderMap, at| sessions.find_at(headers, at).map(|found| found.user);
+        assert_eq!((user(&ada, now), user(&bob, now)), (Some("ada"), Some("bob")));
+        assert_eq!(user(&HeaderMap::new(), now), None);
+        let gone = sessions.sign_out(&ada);
         assert!(set(&gone).starts_with("desk=; Max-Age=0;"));
-        assert_eq!((who(&ada, now), who(&bob, now)), (None, Some("bob")));
-        assert_eq!(who(&bob, now + LIFETIME), None);
+        assert_eq!((user(&ada, now), user(&bob, now)), (None, Some("bob")));
+        assert_eq!(user(&bob, now + LIFETIME), None);
     }
 
     #[test]
@@ -226,22 +233,26 @@ mod tests {
         let first = sessions.open_at(0, now).unwrap();
         assert!(set(&first).starts_with("__Host-portal="));
         assert!(set(&first).ends_with("; Secure"));
-        for number in 1..=MOST {
+        for number in 1..=MAX_SESSIONS {
             sessions.open_at(number, now + Duration::from_millis(number as u64)).unwrap();
         }
-        assert_eq!(sessions.lock().len(), MOST);
+        assert_eq!(sessions.lock().len(), MAX_SESSIONS);
         assert!(sessions.find_at(&with_cookie(&first), now).is_none());
     }
 
     #[tokio::test]
     async fn a_form_needs_the_token_of_its_own_session() {
         let sessions = Sessions::new("portal", true);
-        let session = |who: &'static str| {
-            let cookie = sessions.enter(&HeaderMap::new(), who).unwrap();
+        let session = |user: &'static str| {
+            let cookie = sessions.sign_in(&HeaderMap::new(), user).unwrap();
             sessions.find(&with_cookie(&cookie)).unwrap()
         };
         let (ada, eve) = (session("ada"), session("eve"));
-        assert!(ada.allows(&ada.form_token) && !ada.allows(&eve.form_token) && !ada.allows(""));
+        assert!(
+            ada.has_form_token(&ada.form_token)
+                && !ada.has_form_token(&eve.form_token)
+                && !ada.has_form_token("")
+        );
         let form = |kind: &str, body: String| {
             let request = http::Request::post("/").header("content-type", kind);
             request.body(Body::from(body)).unwrap()
@@ -249,19 +260,19 @@ mod tests {
         let kind = "application/x-www-form-urlencoded";
         let own = format!("words=a+b&token={}", ada.form_token);
         let checked = ada.check(form(kind, own.clone())).await.unwrap();
-        let body = to_bytes(checked.into_body(), BODY_BYTES).await.unwrap();
+        let body = to_bytes(checked.into_body(), MAX_BODY_BYTES).await.unwrap();
         assert_eq!(body, own.as_bytes(), "it goes on as it came");
         for (kind, body, refused) in [
             (kind, format!("token={}", eve.form_token), StatusCode::FORBIDDEN),
             (kind, "words=a".to_owned(), StatusCode::FORBIDDEN),
             ("text/plain", own, StatusCode::FORBIDDEN),
-            (kind, "a".repeat(BODY_BYTES + 1), StatusCode::PAYLOAD_TOO_LARGE),
+            (kind, "a".repeat(MAX_BODY_BYTES + 1), StatusCode::PAYLOAD_TOO_LARGE),
         ] {
             assert_eq!(ada.check(form(kind, body)).await.err(), Some(refused), "{kind}");
         }
         let long =
-            || form(kind, format!("words={}&token={}", "a".repeat(BODY_BYTES), ada.form_token));
+            || form(kind, format!("words={}&token={}", "a".repeat(MAX_BODY_BYTES), ada.form_token));
         assert_eq!(ada.check(long()).await.err(), Some(StatusCode::PAYLOAD_TOO_LARGE));
-        assert!(ada.check_up_to(2 * BODY_BYTES, long()).await.is_ok());
+        assert!(ada.check_up_to(2 * MAX_BODY_BYTES, long()).await.is_ok());
     }
 }

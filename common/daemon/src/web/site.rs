@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 const MAX_ADDRESS_CHARS: usize = 256;
 
 /// Loopback host names, for which plain HTTP is allowed.
-const THIS_MACHINE: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
+const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
 /// Validates a site's listen address and base URL. `tls_files` indicates whether a certificate and a key are
 /// configured.
@@ -39,15 +39,15 @@ pub fn check_site(
 fn check_address(address: &str) -> Result<(), String> {
     let of_host = |byte: u8| byte.is_ascii_alphanumeric() || b".:-[]".contains(&byte);
     let is_host = |text: &str| !text.is_empty() && text.bytes().all(of_host);
-    let is_here = |text: &str| {
-        let rest = THIS_MACHINE.iter().find_map(|name| text.strip_prefix(name));
+    let is_loopback = |text: &str| {
+        let rest = LOOPBACK_HOSTS.iter().find_map(|name| text.strip_prefix(name));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
     };
     let whole = "scheme and host alone, as in https://portal.example.gov";
     match (address.strip_prefix("https://"), address.strip_prefix("http://")) {
         _ if address.len() > MAX_ADDRESS_CHARS => Err(whole.into()),
         (Some(host), _) if is_host(host) => Ok(()),
-        (_, Some(host)) if is_host(host) && is_here(host) => Ok(()),
+        (_, Some(host)) if is_host(host) && is_loopback(host) => Ok(()),
         (_, Some(host)) if is_host(host) => {
             Err("https, since an eavesdropper on http could also sign in".into())
         }

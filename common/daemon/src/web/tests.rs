@@ -17,7 +17,7 @@ use super::*;
 async fn start(tls: Option<Arc<rustls::ServerConfig>>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let hello = || async { page(StatusCode::OK, "<p>hello</p>".to_owned(), Some(7)) };
+    let hello = || async { html_response(StatusCode::OK, "<p>hello</p>".to_owned(), Some(7)) };
     let pages = Router::new()
         .route("/", get(hello))
         .route("/kept", get(|| async { ([(CACHE_CONTROL, "max-age=60")], "kept") }))
@@ -64,26 +64,26 @@ async fn every_answer_keeps_browsers_strict_and_requests_have_limits() {
             format!("POST /form HTTP/1.1\r\nhost: x\r\ncontent-length: {length}\r\n{more}\r\n");
         send(&(head + &"a".repeat(length))).await
     };
-    assert!(form(BODY_BYTES, "").await.ends_with(&BODY_BYTES.to_string()));
-    assert!(form(BODY_BYTES + 1, "").await.starts_with("HTTP/1.1 413"));
+    assert!(form(MAX_BODY_BYTES, "").await.ends_with(&MAX_BODY_BYTES.to_string()));
+    assert!(form(MAX_BODY_BYTES + 1, "").await.starts_with("HTTP/1.1 413"));
     assert!(form(1, "sec-fetch-site: same-origin\r\n").await.starts_with("HTTP/1.1 200"));
     assert!(form(1, "sec-fetch-site: cross-site\r\n").await.starts_with("HTTP/1.1 403"));
     let typed = "%E4%B8%AD".repeat(4000);
     assert!(get(&format!("/?typed={typed}")).await.starts_with("HTTP/1.1 200"), "it has room");
-    assert!(!get(&format!("/{}", "a".repeat(2 * HEADER_BYTES))).await.contains(" 200 "));
+    assert!(!get(&format!("/{}", "a".repeat(2 * MAX_HEADER_BYTES))).await.contains(" 200 "));
     assert!(!send("\x16\x03\x01 hello\r\n\r\n").await.contains(" 200 "));
 }
 
 #[test]
 fn a_proxy_on_this_machine_may_have_all_connections() {
     for (address, places) in [
-        ("127.0.0.1", CONNECTIONS),
-        ("::1", CONNECTIONS),
-        ("::ffff:127.0.0.1", CONNECTIONS),
-        ("192.0.2.1", CONNECTIONS_PER_ADDRESS),
-        ("::ffff:192.0.2.1", CONNECTIONS_PER_ADDRESS),
+        ("127.0.0.1", MAX_CONNECTIONS),
+        ("::1", MAX_CONNECTIONS),
+        ("::ffff:127.0.0.1", MAX_CONNECTIONS),
+        ("192.0.2.1", MAX_CONNECTIONS_PER_ADDRESS),
+        ("::ffff:192.0.2.1", MAX_CONNECTIONS_PER_ADDRESS),
     ] {
-        assert_eq!(places_of(address.parse().unwrap()), places, "{address}");
+        assert_eq!(connection_limit(address.parse().unwrap()), places, "{address}");
     }
 }
 
@@ -91,7 +91,7 @@ fn a_proxy_on_this_machine_may_have_all_connections() {
 async fn browsers_get_tls_of_today_and_of_yesterday() {
     let folder = tempfile::tempdir().unwrap();
     let (certificate, key) = certificate::tests::write(folder.path(), 1);
-    let address = start(Some(tls_of(&certificate, &key).unwrap())).await;
+    let address = start(Some(load_tls_config(&certificate, &key).unwrap())).await;
     let mut roots = RootCertStore::empty();
     let pem = std::fs::read_to_string(&certificate).unwrap();
     roots.add(tributary_transport::pki::certificate::leaf_from_pem(&pem).unwrap()).unwrap();

@@ -22,16 +22,16 @@ pub use visit::visit;
 pub const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 
 /// The agency at which the study awaits a decision, and whose desk is running.
-pub const UNDECIDED: &str = "b6";
+pub const UNDECIDED_AGENCY: &str = "b6";
 
 const JOB: &str = include_str!("../../../../simulations/scenarios/demo/portal/delays.toml");
 const STUDY: &str = include_str!("../../../../simulations/scenarios/demo/portal/study.toml");
 
 /// The query that is answered during setup.
-const QUESTION: &str = "SELECT origin, AVG(late), COUNT(*) FROM flights GROUP BY origin";
+const QUERY: &str = "SELECT origin, AVG(late), COUNT(*) FROM flights GROUP BY origin";
 
 /// Time limit for dataset cards to reach the aggregator, and for requests to reach the nodes.
-const SOON: Duration = Duration::from_secs(120);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The federation. Dropping it kills every process and leaves the files.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub struct Showcase {
     pub job: String,
     /// Hash of the study.
     pub study: String,
-    /// The one-time sign-in link for the desk of [`UNDECIDED`].
+    /// The one-time sign-in link for the desk of [`UNDECIDED_AGENCY`].
     pub desk: String,
     _desk: Process,
 }
@@ -55,32 +55,32 @@ impl Showcase {
     ///
     /// # Errors
     /// If a process cannot be started. The error includes the end of its log.
-    pub fn begin(programs: &Path, data: &Path, root: &Path) -> Result<Self> {
-        let root = emptied(root)?;
+    pub fn launch(programs: &Path, data: &Path, root: &Path) -> Result<Self> {
+        let root = recreate_dir(root)?;
         let pages = format!("[portal]\nlisten = \"{}\"\n\n[capacity]", free_address()?);
         let (logs, changes) = (root.join("logs"), [("[capacity]", pages.as_str())]);
-        let mut federation = Federation::begin(programs, &root, &logs, "reference", &changes)?;
+        let mut federation = Federation::launch(programs, &root, &logs, "reference", &changes)?;
         federation.enrol_all(&AGENCIES, |node| agency::set_up(node, data))?;
         federation.serve_nodes()?;
         let ada = Person::join(&federation.aggregator, "researcher", "ada", &root)?;
         wait_for_cards(&mut federation)?;
 
         // Run the query before the job, so that it does not wait for training rounds.
-        ada.call(&["query", QUESTION])?;
-        let job = ada.made(&["job", "submit", &written(&root, "job.toml", JOB)?])?;
+        ada.call(&["query", QUERY])?;
+        let job = ada.call_for_id(&["job", "submit", &write_file(&root, "job.toml", JOB)?])?;
         // The model's documents name the agencies, which no policy approves automatically.
         let hash = wait_for_hash(&federation, &job)?;
         for node in &federation.nodes {
             wait_for_request(node, &hash)?;
             node.approve(&hash)?;
         }
-        let study = written(&root, "study.toml", &until_next_year(STUDY))?;
-        let study = ada.made(&["access", "request", &study])?;
-        for node in federation.nodes.iter().filter(|node| node.agency() != UNDECIDED) {
+        let study = write_file(&root, "study.toml", &until_next_year(STUDY))?;
+        let study = ada.call_for_id(&["access", "request", &study])?;
+        for node in federation.nodes.iter().filter(|node| node.agency() != UNDECIDED_AGENCY) {
             wait_for_request(node, &study)?;
             node.approve(&study)?;
         }
-        let undecided = federation.nodes.iter().find(|node| node.agency() == UNDECIDED);
+        let undecided = federation.nodes.iter().find(|node| node.agency() == UNDECIDED_AGENCY);
         let undecided = undecided.context("the agency whose desk is open has not enrolled")?;
         wait_for_request(undecided, &study)?;
         let (process, desk) = undecided.open_desk()?;
@@ -93,12 +93,12 @@ impl Showcase {
     /// # Errors
     /// If the aggregator's command fails.
     pub fn link(&self, member: &str) -> Result<String> {
-        self.federation.aggregator.made(&["role", "link", member])
+        self.federation.aggregator.call_for_id(&["role", "link", member])
     }
 }
 
 /// Recreates `root` as an empty directory and returns its absolute path.
-fn emptied(root: &Path) -> Result<PathBuf> {
+fn recreate_dir(root: &Path) -> Result<PathBuf> {
     let at = || format!("cannot empty {}", root.display());
     if root.exists() {
         fs::remove_dir_all(root).with_context(at)?;
@@ -106,7 +106,7 @@ fn emptied(root: &Path) -> Result<PathBuf> {
     fs::create_dir_all(root).and_then(|()| root.canonicalize()).with_context(at)
 }
 
-fn written(root: &Path, name: &str, text: &str) -> Result<String> {
+fn write_file(root: &Path, name: &str, text: &str) -> Result<String> {
     let path = root.join(name);
     fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path.to_string_lossy().into_owned())
@@ -129,7 +129,7 @@ fn wait_for_cards(federation: &mut Federation) -> Result<()> {
         if cards.count() == AGENCIES.len() {
             return Ok(());
         }
-        if start.elapsed() > SOON {
+        if start.elapsed() > PROPAGATION_TIMEOUT {
             return Err(federation.failure("has not received all dataset cards"));
         }
         interrupt::sleep(Duration::from_millis(100))?;
@@ -143,7 +143,7 @@ fn wait_for_hash(federation: &Federation, job: &str) -> Result<String> {
         if let Some(hash) = federation.aggregator.status(job)?["hash"].as_str() {
             return Ok(hash.to_owned());
         }
-        if start.elapsed() > SOON {
+        if start.elapsed() > PROPAGATION_TIMEOUT {
             return Err(federation.failure("does not offer the job"));
         }
         interrupt::sleep(Duration::from_millis(100))?;
@@ -153,7 +153,11 @@ fn wait_for_hash(federation: &Federation, job: &str) -> Result<String> {
 fn wait_for_request(node: &Node, hash: &str) -> Result<()> {
     let start = Instant::now();
     while !node.call(&["requests", "list", "--json"])?.contains(hash) {
-        ensure!(start.elapsed() < SOON, "{} has not received the request {hash}", node.agency());
+        ensure!(
+            start.elapsed() < PROPAGATION_TIMEOUT,
+            "{} has not received the request {hash}",
+            node.agency()
+        );
         interrupt::sleep(Duration::from_millis(100))?;
     }
     Ok(())
@@ -179,7 +183,7 @@ mod tests {
         fs::create_dir_all(&root).unwrap();
         fs::write(root.join("old"), "").unwrap();
         fs::write(dir.path().join("a/kept"), "").unwrap();
-        assert!(fs::read_dir(emptied(&root).unwrap()).unwrap().next().is_none());
+        assert!(fs::read_dir(recreate_dir(&root).unwrap()).unwrap().next().is_none());
         assert!(dir.path().join("a/kept").is_file());
     }
 }

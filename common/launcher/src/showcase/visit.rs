@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::{Showcase, UNDECIDED};
+use super::{Showcase, UNDECIDED_AGENCY};
 use crate::interrupt::{self, Interrupted};
 
 /// Starts the demo federation, prints the sign-in links and opens the researcher's portal in a browser. On an
-/// interrupt, stops the processes and removes their files. The arguments are those of [`Showcase::begin`]. The Ctrl-C
+/// interrupt, stops the processes and removes their files. The arguments are those of [`Showcase::launch`]. The Ctrl-C
 /// handler must be installed.
 ///
 /// # Errors
@@ -20,7 +20,7 @@ pub fn visit(programs: &Path, data: &Path, root: &Path) -> Result<()> {
         "\n== A federation to click through\n  Five of the airlines, each with a node of its own, and an aggregator start on \
          this machine. This takes up to half a minute."
     );
-    match Showcase::begin(programs, data, root).and_then(Showcase::stay) {
+    match Showcase::launch(programs, data, root).and_then(Showcase::run_until_interrupted) {
         Err(error) if error.is::<Interrupted>() => {}
         other => return other,
     }
@@ -30,8 +30,10 @@ pub fn visit(programs: &Path, data: &Path, root: &Path) -> Result<()> {
 }
 
 impl Showcase {
-    fn stay(mut self) -> Result<()> {
-        println!("\n  The federation is running. Each of these links signs in once, within an hour:\n");
+    fn run_until_interrupted(mut self) -> Result<()> {
+        println!(
+            "\n  The federation is running. Each of these links signs in once, within an hour:\n"
+        );
         let people = [
             ("researcher", "researcher/ada"),
             ("operator", "operator/bob"),
@@ -42,8 +44,9 @@ impl Showcase {
         }
         println!("  {:13} {}", "data steward", self.desk);
         println!(
-            "\n  The data steward belongs to {UNDECIDED} and has yet to decide about a study. A browser signs in one \
-             user at a time:\n  use a private window for a second user.\n\n  Ctrl-C ends it and removes its files."
+            "\n  The data steward belongs to {UNDECIDED_AGENCY} and has yet to decide about a study. A browser signs \
+             in one user at a time:\n  use a private window for a second user.\n\n  Ctrl-C ends it and removes its \
+             files."
         );
         // If no browser opens, the user can still use the printed links.
         self.ada.call(&["portal"])?;

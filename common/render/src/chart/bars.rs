@@ -1,32 +1,32 @@
 //! Horizontal bar and dot charts, with whiskers for intervals and values at the right edge.
 
-use super::words::{fitted, ticks, width};
-use super::{COLOURS, Canvas, Chart, LINE, Mark, WIDE, numbered, padded, range};
+use super::text_layout::{ticks, truncate_to_width, width};
+use super::{COLOURS, Canvas, Chart, LINE_HEIGHT, Mark, WIDE, index_series, padded, range};
 use crate::svg::{Scale, Svg};
 
 /// Maximum number of bars. Further groups appear only in the table. Dot charts have no limit.
-pub(super) const MOST: usize = 40;
+pub(super) const MAX_BARS: usize = 40;
 
 /// Heights of a bar and of its row.
-const BAR: f64 = 16.0;
-const ROW: f64 = 28.0;
+const BAR_HEIGHT: f64 = 16.0;
+const ROW_HEIGHT: f64 = 28.0;
 
 /// Maximum widths of the names beside the bars, and of the value labels.
-const NAMES: f64 = 290.0;
-const FIGURES: f64 = 170.0;
+const MAX_NAME_WIDTH: f64 = 290.0;
+const MAX_VALUE_WIDTH: f64 = 170.0;
 
 /// Space between a label and the adjacent element.
 const GAP: f64 = 12.0;
 
 pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     let (all, origin) = (&chart.marks[..], chart.range.is_none().then_some(chart.origin));
-    let marks = all.get(..MOST).filter(|_| origin.is_some()).unwrap_or(all);
-    let series = numbered(marks.iter());
+    let marks = all.get(..MAX_BARS).filter(|_| origin.is_some()).unwrap_or(all);
+    let series = index_series(marks.iter());
     let widest =
         |text: fn(&Mark) -> &str| marks.iter().map(|mark| width(text(mark))).fold(0.0, f64::max);
-    let (names, figures) = (widest(name), widest(|mark| &mark.shown).min(FIGURES));
+    let (names, figures) = (widest(name), widest(|mark| &mark.value_label).min(MAX_VALUE_WIDTH));
     // In a narrow chart, or with long names, the name and value go above the bar.
-    let is_beside = canvas.width >= WIDE && names <= NAMES;
+    let is_beside = canvas.width >= WIDE && names <= MAX_NAME_WIDTH;
     let (left, right) = match is_beside {
         true => (names + GAP, canvas.width - figures - GAP),
         false => (1.0, canvas.width - 1.0),
@@ -40,26 +40,38 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     for mark in marks {
         let group = Some(&mark.group).filter(|_| !mark.series.is_empty());
         if let Some(group) = group.filter(|_| group != heading) {
-            canvas.top += LINE + 6.0;
+            canvas.top += LINE_HEIGHT + 6.0;
             let at = (0.0, canvas.top - 5.0);
-            canvas.svg.text("strong", at, "start", &fitted(group, canvas.width));
+            canvas.svg.text("strong", at, "start", &truncate_to_width(group, canvas.width));
         }
         heading = group;
-        let (class, shown) =
-            (if group.is_some() { "" } else { "strong" }, fitted(&mark.shown, FIGURES));
+        let (class, shown) = (
+            if group.is_some() { "" } else { "strong" },
+            truncate_to_width(&mark.value_label, MAX_VALUE_WIDTH),
+        );
         let baseline = if is_beside {
-            let baseline = canvas.top + ROW / 2.0 + 4.5;
-            canvas.svg.text(class, (names, baseline), "end", &fitted(name(mark), NAMES));
+            let baseline = canvas.top + ROW_HEIGHT / 2.0 + 4.5;
+            canvas.svg.text(
+                class,
+                (names, baseline),
+                "end",
+                &truncate_to_width(name(mark), MAX_NAME_WIDTH),
+            );
             baseline
         } else {
-            canvas.top += LINE;
+            canvas.top += LINE_HEIGHT;
             let room = canvas.width - width(&shown) - GAP;
-            canvas.svg.text(class, (0.0, canvas.top), "start", &fitted(name(mark), room));
+            canvas.svg.text(
+                class,
+                (0.0, canvas.top),
+                "start",
+                &truncate_to_width(name(mark), room),
+            );
             canvas.top
         };
         let class = if mark.number().is_some() { "strong" } else { "" };
         canvas.svg.text(class, (canvas.width, baseline), "end", &shown);
-        let (top, bottom) = (canvas.top, canvas.top + ROW);
+        let (top, bottom) = (canvas.top, canvas.top + ROW_HEIGHT);
         for (tick, _) in &ticks {
             canvas.svg.line("grid", (x.at(*tick), top + 2.0), (x.at(*tick), bottom - 2.0));
         }
@@ -68,13 +80,13 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
         }
         // More series than colours would give one colour two meanings.
         let colour = series.get(mark.series.as_str()).filter(|_| series.len() <= COLOURS);
-        let colour = if mark.stands_out { 1 } else { colour.copied().unwrap_or(0) };
-        bar(&mut canvas.svg, (&x, origin), top + ROW / 2.0, mark, colour);
+        let colour = if mark.is_highlighted { 1 } else { colour.copied().unwrap_or(0) };
+        draw_bar(&mut canvas.svg, (&x, origin), top + ROW_HEIGHT / 2.0, mark, colour);
         canvas.top = bottom;
     }
     canvas.axis(ticks.iter().map(|(tick, text)| (x.at(*tick), text.as_str())));
     if all.len() > marks.len() {
-        canvas.say("", &format!("The first {MOST} of {} groups are drawn.", all.len()));
+        canvas.paragraph("", &format!("The first {MAX_BARS} of {} groups are drawn.", all.len()));
     }
 }
 
@@ -84,10 +96,16 @@ fn name(mark: &Mark) -> &str {
 }
 
 /// Draws a bar, or a dot if there is no origin.
-fn bar(svg: &mut Svg, (x, origin): (&Scale, Option<f64>), middle: f64, mark: &Mark, colour: usize) {
+fn draw_bar(
+    svg: &mut Svg,
+    (x, origin): (&Scale, Option<f64>),
+    middle: f64,
+    mark: &Mark,
+    colour: usize,
+) {
     let mut between = |class: &str, (low, high): (f64, f64)| {
-        let size = ((x.at(high) - x.at(low)).max(1.5), BAR);
-        svg.rect(class, (x.at(low), middle - BAR / 2.0), size, 3.0, &mark.in_words());
+        let size = ((x.at(high) - x.at(low)).max(1.5), BAR_HEIGHT);
+        svg.rect(class, (x.at(low), middle - BAR_HEIGHT / 2.0), size, 3.0, &mark.describe());
     };
     match (mark.number(), mark.ends()) {
         (Some(value), ends) => {
@@ -96,7 +114,7 @@ fn bar(svg: &mut Svg, (x, origin): (&Scale, Option<f64>), middle: f64, mark: &Ma
                     between(&format!("bar c{colour}"), (value.min(from), value.max(from)))
                 }
                 None => {
-                    svg.dot(&format!("dot c{colour}"), (x.at(value), middle), 5.0, &mark.in_words())
+                    svg.dot(&format!("dot c{colour}"), (x.at(value), middle), 5.0, &mark.describe())
                 }
             }
             let Some((low, high)) = ends else { return };

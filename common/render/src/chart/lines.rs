@@ -1,27 +1,29 @@
 //! Line charts with interval bands. A line breaks at a missing group, so that no value is implied there.
 
-use super::words::{fitted, ticks, width};
-use super::{COLOURS, Canvas, Chart, LINE, Mark, Place, WIDE, numbered, padded, range};
+use super::text_layout::{ticks, truncate_to_width, width};
+use super::{
+    AxisPosition, COLOURS, Canvas, Chart, LINE_HEIGHT, Mark, WIDE, index_series, padded, range,
+};
 use crate::svg::{Scale, Svg, spread};
 
 /// Maximum number of stacked panels. Each holds one series per colour.
-const PANELS: usize = 4;
+const MAX_PANELS: usize = 4;
 
 /// Minimum spacing at which every point gets a dot.
-const DOTS: f64 = 9.0;
+const MIN_DOT_SPACING: f64 = 9.0;
 
 /// Maximum number of unplotted marks that are listed below the chart.
-const BESIDE: usize = 3;
+const MAX_LISTED_OMISSIONS: usize = 3;
 
 /// Length of a line's sample in the legend.
-const SAMPLE: f64 = 26.0;
+const LEGEND_SAMPLE_LENGTH: f64 = 26.0;
 
 /// Maximum width of a reference line's label.
-const LEVEL: f64 = 280.0;
+const MAX_REFERENCE_LABEL_WIDTH: f64 = 280.0;
 
 /// A mark on a line.
 struct Point<'a> {
-    place: Place,
+    place: AxisPosition,
     value: f64,
     mark: &'a Mark,
 }
@@ -30,71 +32,84 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     let is_in_sight =
         |value: f64| chart.range.is_none_or(|(low, high)| (low..=high).contains(&value));
     let is_on = |mark: &&Mark| mark.point().is_some_and(|(_, value)| is_in_sight(value));
-    let (on, beside): (Vec<&Mark>, Vec<&Mark>) = chart.marks.iter().partition(is_on);
-    let numbers = numbered(on.iter().copied());
+    let (on, omitted): (Vec<&Mark>, Vec<&Mark>) = chart.marks.iter().partition(is_on);
+    let numbers = index_series(on.iter().copied());
     let mut series: Vec<Vec<Point<'_>>> = numbers.iter().map(|_| Vec::new()).collect();
     for mark in on {
-        let own = numbers.get(mark.series.as_str()).and_then(|number| series.get_mut(*number));
-        if let (Some(own), Some((place, value))) = (own, mark.point()) {
-            own.push(Point { place, value, mark });
+        let series_points =
+            numbers.get(mark.series.as_str()).and_then(|number| series.get_mut(*number));
+        if let (Some(series_points), Some((place, value))) = (series_points, mark.point()) {
+            series_points.push(Point { place, value, mark });
         }
     }
-    series.truncate(PANELS * COLOURS);
-    series.iter_mut().for_each(|own| own.sort_by_key(|point| point.place.rank));
+    series.truncate(MAX_PANELS * COLOURS);
+    series.iter_mut().for_each(|series_points| series_points.sort_by_key(|point| point.place.rank));
     let points = || series.iter().flatten();
     let mut places: Vec<(f64, &str)> =
         points().map(|point| (point.place.at, &*point.mark.group)).collect();
     places.sort_by(|a, b| a.0.total_cmp(&b.0));
     places.dedup_by_key(|(at, _)| *at);
     // All panels have one scale.
-    let all = range(points().map(|point| point.mark).chain(&chart.levels));
+    let all = range(points().map(|point| point.mark).chain(&chart.reference_lines));
     let values = padded(chart.range.or(all).unwrap_or_default());
     let panels = series.len().div_ceil(COLOURS).max(1);
     for panel in series.chunks(series.len().div_ceil(panels).max(1)) {
-        legend(canvas, panel);
-        plot(canvas, chart, panel, &places, values);
-        canvas.top += LINE;
+        draw_legend(canvas, panel);
+        draw_panel(canvas, chart, panel, &places, values);
+        canvas.top += LINE_HEIGHT;
         let at = (canvas.width / 2.0, canvas.top - 6.0);
-        canvas.svg.text("", at, "middle", &fitted(&chart.axis, canvas.width));
+        canvas.svg.text("", at, "middle", &truncate_to_width(&chart.axis, canvas.width));
         canvas.top += 6.0;
     }
-    if canvas.width < WIDE && !chart.levels.is_empty() {
-        let levels: Vec<String> = chart.levels.iter().map(Mark::in_words).collect();
-        canvas.say("", &format!("Dashed: {}.", levels.join("; ")));
+    if canvas.width < WIDE && !chart.reference_lines.is_empty() {
+        let levels: Vec<String> = chart.reference_lines.iter().map(Mark::describe).collect();
+        canvas.paragraph("", &format!("Dashed: {}.", levels.join("; ")));
     }
     if numbers.len() > series.len() {
         let (drawn, all) = (series.len(), numbers.len());
-        canvas.say("", &format!("The first {drawn} of {all} lines are drawn."));
+        canvas.paragraph("", &format!("The first {drawn} of {all} lines are drawn."));
     }
-    if !beside.is_empty() {
-        let mut named: Vec<String> = beside.iter().take(BESIDE).map(|m| m.in_words()).collect();
-        named.extend((beside.len() > BESIDE).then(|| format!("{} more", beside.len() - BESIDE)));
-        canvas.say("", &format!("Not drawn: {}.", named.join("; ")));
+    if !omitted.is_empty() {
+        let mut named: Vec<String> =
+            omitted.iter().take(MAX_LISTED_OMISSIONS).map(|m| m.describe()).collect();
+        named.extend(
+            (omitted.len() > MAX_LISTED_OMISSIONS)
+                .then(|| format!("{} more", omitted.len() - MAX_LISTED_OMISSIONS)),
+        );
+        canvas.paragraph("", &format!("Not drawn: {}.", named.join("; ")));
     }
 }
 
 /// The names of these series, each after a sample of its line.
-fn legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
+fn draw_legend(canvas: &mut Canvas, panel: &[Vec<Point<'_>>]) {
     let mut left = canvas.width;
-    for (colour, own) in panel.iter().enumerate() {
-        let name = own.first().map_or("", |point| &point.mark.series);
+    for (colour, series_points) in panel.iter().enumerate() {
+        let name = series_points.first().map_or("", |point| &point.mark.series);
         if name.is_empty() {
             continue;
         }
-        let name = fitted(name, canvas.width - SAMPLE - 6.0);
-        let length = SAMPLE + 6.0 + width(&name);
+        let name = truncate_to_width(name, canvas.width - LEGEND_SAMPLE_LENGTH - 6.0);
+        let length = LEGEND_SAMPLE_LENGTH + 6.0 + width(&name);
         if left + length > canvas.width {
-            (left, canvas.top) = (0.0, canvas.top + LINE + 2.0);
+            (left, canvas.top) = (0.0, canvas.top + LINE_HEIGHT + 2.0);
         }
         let middle = canvas.top - 9.0;
-        canvas.svg.curve(&format!("line c{colour}"), &[(left, middle), (left + SAMPLE, middle)]);
-        canvas.svg.text("strong", (left + SAMPLE + 6.0, middle + 4.5), "start", &name);
+        canvas.svg.curve(
+            &format!("line c{colour}"),
+            &[(left, middle), (left + LEGEND_SAMPLE_LENGTH, middle)],
+        );
+        canvas.svg.text(
+            "strong",
+            (left + LEGEND_SAMPLE_LENGTH + 6.0, middle + 4.5),
+            "start",
+            &name,
+        );
         left += length + 14.0;
     }
 }
 
 /// Draws one panel with its axes. `places` lists the positions and labels of all panels, in order.
-fn plot(
+fn draw_panel(
     canvas: &mut Canvas,
     chart: &Chart,
     panel: &[Vec<Point<'_>>],
@@ -106,7 +121,7 @@ fn plot(
     let y = Scale::new(values, (bottom, top));
     let heights = ticks(&y, 5);
     let left = heights.iter().map(|(_, text)| width(text)).fold(0.0, f64::max) + 8.0;
-    let right = levels(canvas, &chart.levels, &y, left);
+    let right = draw_reference_lines(canvas, &chart.reference_lines, &y, left);
     for (tick, text) in &heights {
         let (class, at) = (if *tick == 0.0 { "zero" } else { "grid" }, y.at(*tick));
         canvas.svg.line(class, (left, at), (right, at));
@@ -114,24 +129,26 @@ fn plot(
     }
     let ends = places.first().zip(places.last()).map(|(first, last)| (first.0, last.0));
     let x = Scale::new(ends.unwrap_or_default(), (left + 12.0, right - 12.0));
-    let apart = (right - left - 24.0) / places.len().saturating_sub(1).max(1) as f64;
-    let runs = panel.iter().enumerate().flat_map(|(colour, own)| {
-        own.chunk_by(|a, b| a.place.rank + 1 == b.place.rank).map(move |run| (colour, run))
+    let spacing = (right - left - 24.0) / places.len().saturating_sub(1).max(1) as f64;
+    let runs = panel.iter().enumerate().flat_map(|(colour, series_points)| {
+        series_points
+            .chunk_by(|a, b| a.place.rank + 1 == b.place.rank)
+            .map(move |run| (colour, run))
     });
     let runs: Vec<(usize, &[Point<'_>])> = runs.collect();
     // Draw the bands first, so that they do not cover any line.
-    runs.iter().for_each(|(colour, run)| band(&mut canvas.svg, (&x, &y), *colour, run));
+    runs.iter().for_each(|(colour, run)| draw_band(&mut canvas.svg, (&x, &y), *colour, run));
     for (colour, run) in runs {
         let at = |point: &Point<'_>| (x.at(point.place.at), y.at(point.value));
         canvas.svg.curve(&format!("line c{colour}"), &run.iter().map(at).collect::<Vec<_>>());
         for point in run {
-            let (colour, radius) = if point.mark.stands_out { (1, 5.5) } else { (colour, 3.0) };
-            if apart >= DOTS || run.len() == 1 || point.mark.stands_out {
+            let (colour, radius) = if point.mark.is_highlighted { (1, 5.5) } else { (colour, 3.0) };
+            if spacing >= MIN_DOT_SPACING || run.len() == 1 || point.mark.is_highlighted {
                 canvas.svg.dot(
                     &format!("dot c{colour}"),
                     at(point),
                     radius,
-                    &point.mark.in_words(),
+                    &point.mark.describe(),
                 );
             }
         }
@@ -140,8 +157,8 @@ fn plot(
     canvas.top = bottom + 4.0;
     let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
     // Names at the edges move inwards, by up to half their width.
-    let every = ((1.5 * widest + 6.0) / apart).ceil().max(1.0) as usize;
-    let named: Vec<(f64, String)> = match chart.is_numbered {
+    let every = ((1.5 * widest + 6.0) / spacing).ceil().max(1.0) as usize;
+    let named: Vec<(f64, String)> = match chart.has_numeric_axis {
         true => ticks(&x, if canvas.width >= WIDE { 10 } else { 5 }),
         false => places.iter().step_by(every).map(|(at, name)| (*at, (*name).into())).collect(),
     };
@@ -153,21 +170,27 @@ fn plot(
 }
 
 /// Draws dashed reference lines, labelled in the right margin of a wide chart. Returns the left edge of that margin.
-fn levels(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f64) -> f64 {
+fn draw_reference_lines(canvas: &mut Canvas, levels: &[Mark], y: &Scale, left: f64) -> f64 {
     let named = levels.iter().filter(|_| canvas.width >= WIDE);
-    let names: Vec<String> =
-        named.map(|level| fitted(&format!("{} {}", level.shown, level.group), LEVEL)).collect();
+    let names: Vec<String> = named
+        .map(|level| {
+            truncate_to_width(
+                &format!("{} {}", level.value_label, level.group),
+                MAX_REFERENCE_LABEL_WIDTH,
+            )
+        })
+        .collect();
     let right = canvas.width - names.iter().map(|name| width(name) + 8.0).fold(0.0, f64::max);
     let heights: Vec<f64> = levels.iter().map(|one| y.at(one.number().unwrap_or(0.0))).collect();
     heights.iter().for_each(|at| canvas.svg.line("bound", (left, *at), (right, *at)));
-    for (name, at) in names.iter().zip(spread(&heights, LINE)) {
+    for (name, at) in names.iter().zip(spread(&heights, LINE_HEIGHT)) {
         canvas.svg.text("", (right + 8.0, at + 4.5), "start", name);
     }
     right
 }
 
 /// Draws the intervals of consecutive points as a band, and that of an isolated point as a whisker.
-fn band(svg: &mut Svg, (x, y): (&Scale, &Scale), colour: usize, run: &[Point<'_>]) {
+fn draw_band(svg: &mut Svg, (x, y): (&Scale, &Scale), colour: usize, run: &[Point<'_>]) {
     if run.iter().all(|point| point.mark.ends().is_none()) {
         return;
     }

@@ -7,11 +7,11 @@ mod bars;
 mod lines;
 #[cfg(test)]
 mod tests;
-mod words;
+mod text_layout;
 
 use std::collections::BTreeMap;
 
-use self::words::{clean, fitted, width, wrapped};
+use self::text_layout::{clean, truncate_to_width, width, wrap_to_width};
 use crate::svg::Svg;
 
 /// Chart widths in SVG units: for wide windows and files, and for narrow windows.
@@ -22,13 +22,13 @@ const NARROW: f64 = 300.0;
 const COLOURS: usize = 6;
 
 /// Height of a line of text.
-const LINE: f64 = 19.0;
+const LINE_HEIGHT: f64 = 19.0;
 
 /// Limit on the magnitude of plotted values, so that their differences cannot overflow.
-const LARGEST: f64 = 1e300;
+const MAX_MAGNITUDE: f64 = 1e300;
 
 /// Maximum number of marks that the accessible description lists individually.
-const NAMED: usize = 12;
+const MAX_DESCRIBED_MARKS: usize = 12;
 
 /// The stylesheet of standalone SVG files. It avoids CSS variables, which office programs do not support.
 const PICTURE_STYLE: &str = include_str!("../../picture.css");
@@ -40,12 +40,12 @@ pub struct Chart {
     pub title: String,
     /// The label of the horizontal axis in a line chart.
     pub axis: String,
-    /// The data points, in the order of their bars. If any has a [`Place`], a line chart is drawn.
+    /// The data points, in the order of their bars. If any has a [`AxisPosition`], a line chart is drawn.
     pub marks: Vec<Mark>,
     /// Values drawn as horizontal reference lines in a line chart.
-    pub levels: Vec<Mark>,
+    pub reference_lines: Vec<Mark>,
     /// Whether the horizontal axis shows numeric ticks instead of group names.
-    pub is_numbered: bool,
+    pub has_numeric_axis: bool,
     /// Restricts the visible value range. Bars then become dots, because their origin may lie outside it.
     pub range: Option<(f64, f64)>,
     /// The value at which bars start.
@@ -60,22 +60,22 @@ pub struct Mark {
     /// The series, which determines the colour. Empty in a chart with one series.
     pub series: String,
     /// The position on the horizontal axis of a line chart.
-    pub place: Option<Place>,
+    pub position: Option<AxisPosition>,
     /// The value, if available.
     pub value: Option<f64>,
     /// The ends of the interval. If `value` is absent, the bounds within which it is known to lie.
-    pub within: Option<(f64, f64)>,
+    pub bounds: Option<(f64, f64)>,
     /// The formatted value, or the reason that it is absent.
-    pub shown: String,
+    pub value_label: String,
     /// The formatted interval. May be empty.
-    pub interval: String,
+    pub interval_label: String,
     /// Whether the mark is drawn in the highlight colour.
-    pub stands_out: bool,
+    pub is_highlighted: bool,
 }
 
 /// A position on the horizontal axis.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Place {
+pub struct AxisPosition {
     /// The index among all possible groups. A line breaks at a missing index.
     pub rank: usize,
     /// The coordinate, in any unit.
@@ -100,7 +100,7 @@ impl Chart {
     pub fn line(&mut self, series: &str, points: impl IntoIterator<Item = (f64, Mark)>) {
         let placed = |(rank, (at, mark)): (usize, (f64, Mark))| Mark {
             series: series.to_owned(),
-            place: Some(Place { rank, at }),
+            position: Some(AxisPosition { rank, at }),
             ..mark
         };
         self.marks.extend(points.into_iter().enumerate().map(placed));
@@ -122,14 +122,14 @@ impl Chart {
     }
 
     /// Renders a standalone SVG file, with the title above the chart and the paragraphs `below` under it.
-    pub fn picture(&self, below: &[String]) -> String {
+    pub fn to_svg_file(&self, below: &[String]) -> String {
         let mut canvas = Canvas::new(WIDE);
-        canvas.say("strong", &self.title);
+        canvas.paragraph("strong", &self.title);
         canvas.top += 10.0;
         if !self.is_empty() {
             self.draw(&mut canvas);
         }
-        below.iter().for_each(|text| canvas.say("", text));
+        below.iter().for_each(|text| canvas.paragraph("", text));
         canvas.finish().standalone(&clean(&self.title), &self.description(), PICTURE_STYLE)
     }
 
@@ -147,8 +147,8 @@ impl Chart {
 
     /// Builds the description for screen readers: every mark if there are few, otherwise the lowest and highest.
     fn description(&self) -> String {
-        if self.marks.len() <= NAMED {
-            return self.marks.iter().map(Mark::in_words).collect::<Vec<_>>().join("; ") + ".";
+        if self.marks.len() <= MAX_DESCRIBED_MARKS {
+            return self.marks.iter().map(Mark::describe).collect::<Vec<_>>().join("; ") + ".";
         }
         let known = || self.marks.iter().filter_map(|mark| Some((mark.number()?, mark)));
         let ends = [
@@ -157,7 +157,7 @@ impl Chart {
         ];
         let mut text = format!("{} groups.", self.marks.len());
         for (end, found) in ends {
-            text.extend(found.map(|(_, mark)| format!(" {end} is {}.", mark.in_words())));
+            text.extend(found.map(|(_, mark)| format!(" {end} is {}.", mark.describe())));
         }
         text
     }
@@ -167,36 +167,36 @@ impl Mark {
     /// Creates a mark whose label has `decimals` decimal places.
     pub fn new(group: impl Into<String>, value: f64, decimals: usize) -> Self {
         let shown = format!("{value:.decimals$}");
-        Self { group: group.into(), value: Some(value), shown, ..Self::default() }
+        Self { group: group.into(), value: Some(value), value_label: shown, ..Self::default() }
     }
 
     /// Adds an interval whose label starts with `words`.
     #[must_use]
-    pub fn within(self, words: &str, (low, high): (f64, f64)) -> Self {
+    pub fn with_interval(self, words: &str, (low, high): (f64, f64)) -> Self {
         let interval = format!("{words} {low:.3} to {high:.3}");
-        Self { within: Some((low, high)), interval, ..self }
+        Self { bounds: Some((low, high)), interval_label: interval, ..self }
     }
 
     /// Returns the value, if it can be plotted.
     fn number(&self) -> Option<f64> {
-        self.value.filter(|value| value.abs() < LARGEST)
+        self.value.filter(|value| value.abs() < MAX_MAGNITUDE)
     }
 
     /// Returns the interval, if it can be plotted.
     fn ends(&self) -> Option<(f64, f64)> {
-        self.within.filter(|(low, high)| low.abs() < LARGEST && high.abs() < LARGEST)
+        self.bounds.filter(|(low, high)| low.abs() < MAX_MAGNITUDE && high.abs() < MAX_MAGNITUDE)
     }
 
     /// Returns the position and value, if the mark belongs on a line.
-    fn point(&self) -> Option<(Place, f64)> {
-        self.place.filter(|place| place.at.abs() < LARGEST).zip(self.number())
+    fn point(&self) -> Option<(AxisPosition, f64)> {
+        self.position.filter(|place| place.at.abs() < MAX_MAGNITUDE).zip(self.number())
     }
 
-    fn in_words(&self) -> String {
+    fn describe(&self) -> String {
         let names = [self.group.as_str(), &self.series].into_iter().filter(|name| !name.is_empty());
-        let interval = Some(&self.interval).filter(|interval| !interval.is_empty());
+        let interval = Some(&self.interval_label).filter(|interval| !interval.is_empty());
         let interval = interval.map(|interval| format!(", {interval}")).unwrap_or_default();
-        clean(&format!("{}: {}{interval}", names.collect::<Vec<_>>().join(", "), self.shown))
+        clean(&format!("{}: {}{interval}", names.collect::<Vec<_>>().join(", "), self.value_label))
     }
 }
 
@@ -206,9 +206,9 @@ impl Canvas {
     }
 
     /// Draws a full-width paragraph.
-    fn say(&mut self, class: &str, text: &str) {
-        for line in wrapped(text, self.width) {
-            self.top += LINE;
+    fn paragraph(&mut self, class: &str, text: &str) {
+        for line in wrap_to_width(text, self.width) {
+            self.top += LINE_HEIGHT;
             self.svg.text(class, (0.0, self.top - 5.0), "start", &line);
         }
     }
@@ -217,15 +217,15 @@ impl Canvas {
     fn axis<'a>(&mut self, labels: impl Iterator<Item = (f64, &'a str)>) {
         let mut free = f64::MIN;
         for (at, text) in labels {
-            let text = fitted(text, self.width / 2.0);
+            let text = truncate_to_width(text, self.width / 2.0);
             let half = width(&text) / 2.0;
             let at = at.min(self.width - half).max(half);
             if at - half >= free {
-                self.svg.text("", (at, self.top + LINE - 2.0), "middle", &text);
+                self.svg.text("", (at, self.top + LINE_HEIGHT - 2.0), "middle", &text);
                 free = at + half + 4.0;
             }
         }
-        self.top += LINE + 4.0;
+        self.top += LINE_HEIGHT + 4.0;
     }
 
     fn finish(self) -> Svg {
@@ -249,7 +249,7 @@ fn padded((low, high): (f64, f64)) -> (f64, f64) {
 }
 
 /// Numbers the series in order of first appearance.
-fn numbered<'a>(marks: impl Iterator<Item = &'a Mark>) -> BTreeMap<&'a str, usize> {
+fn index_series<'a>(marks: impl Iterator<Item = &'a Mark>) -> BTreeMap<&'a str, usize> {
     let mut numbers = BTreeMap::new();
     for mark in marks {
         let next = numbers.len();

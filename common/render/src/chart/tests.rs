@@ -6,16 +6,16 @@ fn mark(group: &str, value: f64) -> Mark {
     Mark {
         group: group.to_owned(),
         value: Some(value),
-        within: Some((value - 1.0, value + 1.0)),
-        shown: value.to_string(),
-        interval: "give or take 1".to_owned(),
+        bounds: Some((value - 1.0, value + 1.0)),
+        value_label: value.to_string(),
+        interval_label: "give or take 1".to_owned(),
         ..Mark::default()
     }
 }
 
 fn on(rank: usize, series: &str, value: f64) -> Mark {
-    let place = Some(Place { rank, at: rank as f64 });
-    Mark { place, series: series.to_owned(), ..mark(&format!("day {rank}"), value) }
+    let place = Some(AxisPosition { rank, at: rank as f64 });
+    Mark { position: place, series: series.to_owned(), ..mark(&format!("day {rank}"), value) }
 }
 
 fn chart(marks: impl IntoIterator<Item = Mark>) -> Chart {
@@ -33,7 +33,7 @@ fn numbers(svg: &str, element: &str, attribute: &str) -> Vec<f64> {
 
 #[test]
 fn bars_are_as_long_as_their_figures_on_either_side_of_zero() {
-    let svg = chart([mark("up", 20.0), mark("down", -10.0)]).picture(&[]);
+    let svg = chart([mark("up", 20.0), mark("down", -10.0)]).to_svg_file(&[]);
     let [x, long] = ["x", "width"].map(|name| numbers(&svg, "<rect class=\"bar", name));
     let zero = numbers(&svg, "<line class=\"zero", "x1")[0];
     assert!((x[0] - zero).abs() < 0.1 && (x[1] + long[1] - zero).abs() < 0.1, "{svg}");
@@ -48,12 +48,12 @@ fn bars_are_as_long_as_their_figures_on_either_side_of_zero() {
 fn a_figure_that_is_not_given_has_no_bar() {
     let none = |within, shown: &str| Mark {
         group: "rare".into(),
-        within,
-        shown: shown.into(),
+        bounds: within,
+        value_label: shown.into(),
         ..Mark::default()
     };
     let marks = [mark("a", 500.0), none(Some((0.0, 116.0)), "fewer than 116"), none(None, "none")];
-    let svg = chart(marks).picture(&[]);
+    let svg = chart(marks).to_svg_file(&[]);
     assert_eq!((svg.matches("class=\"bar").count(), svg.matches("class=\"bound").count()), (1, 1));
     assert!(svg.contains(">fewer than 116</text>") && svg.contains(">none</text>"), "{svg}");
     assert_eq!(chart([none(None, "none")]).html("a") + &chart([]).html("a"), "");
@@ -61,13 +61,13 @@ fn a_figure_that_is_not_given_has_no_bar() {
 
 #[test]
 fn of_many_groups_it_is_said_how_many_are_drawn() {
-    let svg = chart((0..500).map(|i| mark(&format!("g{i}"), f64::from(i)))).picture(&[]);
-    assert_eq!(svg.matches("class=\"bar").count(), bars::MOST);
+    let svg = chart((0..500).map(|i| mark(&format!("g{i}"), f64::from(i)))).to_svg_file(&[]);
+    assert_eq!(svg.matches("class=\"bar").count(), bars::MAX_BARS);
     for part in ["The first 40 of 500 groups", "500 groups. Lowest is g0: 0", "Highest is g499"] {
         assert!(svg.contains(part), "{part}: {svg}");
     }
     let lines = (0..30).flat_map(|series| (0..5).map(move |i| on(i, &format!("s{series}"), 1.0)));
-    let svg = chart(lines).picture(&[]);
+    let svg = chart(lines).to_svg_file(&[]);
     assert!(svg.contains("The first 24 of 30 lines") && !svg.contains("c6\""), "{svg}");
     assert_eq!(svg.matches("class=\"band").count(), 24);
 }
@@ -75,7 +75,7 @@ fn of_many_groups_it_is_said_how_many_are_drawn() {
 #[test]
 fn series_stand_under_their_group_each_in_its_colour() {
     let of = |group, series: &str| Mark { series: series.into(), ..mark(group, 3.0) };
-    let svg = chart([of("JFK", "late"), of("JFK", "early"), of("LGA", "early")]).picture(&[]);
+    let svg = chart([of("JFK", "late"), of("JFK", "early"), of("LGA", "early")]).to_svg_file(&[]);
     let count = |part: &str| svg.matches(part).count();
     assert_eq!([">JFK</text>", ">early</text>", "bar c0", "bar c1"].map(count), [1, 2, 1, 2]);
 }
@@ -84,7 +84,7 @@ fn series_stand_under_their_group_each_in_its_colour() {
 fn a_line_breaks_where_a_group_is_missing() {
     let points = [(2, 30.0), (0, 10.0), (1, 20.0), (4, -5.0), (6, 1.0), (7, 2.0)];
     let marks = points.map(|(rank, value)| on(rank, "", value));
-    let svg = chart(marks.into_iter().chain([mark("(other)", 9.0)])).picture(&[]);
+    let svg = chart(marks.into_iter().chain([mark("(other)", 9.0)])).to_svg_file(&[]);
     let count = |class: &str| svg.matches(&format!("class=\"{class} c0")).count();
     assert_eq!(["line", "band", "whisker", "dot"].map(count), [3, 2, 1, 6], "{svg}");
     let [x, y] = ["cx", "cy"].map(|name| numbers(&svg, "<circle", name));
@@ -96,19 +96,25 @@ fn a_line_breaks_where_a_group_is_missing() {
 
 #[test]
 fn bars_begin_at_their_origin_and_are_dots_where_that_is_out_of_sight() {
-    let marks = || [Mark::new("a", 0.7, 1), Mark { stands_out: true, ..Mark::new("b", 0.4, 1) }];
-    let svg = Chart { origin: 0.5, ..chart(marks()) }.picture(&[]);
+    let marks =
+        || [Mark::new("a", 0.7, 1), Mark { is_highlighted: true, ..Mark::new("b", 0.4, 1) }];
+    let svg = Chart { origin: 0.5, ..chart(marks()) }.to_svg_file(&[]);
     let long = numbers(&svg, "<rect class=\"bar", "width");
     assert!((long[0] / long[1] - 2.0).abs() < 0.01 && svg.contains("bar c1"), "{svg}");
     let many = marks().into_iter().cycle().take(50);
-    let svg = Chart { range: Some((0.3, 0.8)), ..chart(many) }.picture(&[]);
+    let svg = Chart { range: Some((0.3, 0.8)), ..chart(many) }.to_svg_file(&[]);
     assert_eq!(["class=\"bar", "class=\"dot"].map(|part| svg.matches(part).count()), [0, 50]);
 }
 
 #[test]
 fn levels_are_named_and_what_is_out_of_sight_is_told() {
     let levels = vec![Mark::new("best", 0.8, 2)];
-    let mut chart = Chart { levels, is_numbered: true, range: Some((0.6, 0.8)), ..chart([]) };
+    let mut chart = Chart {
+        reference_lines: levels,
+        has_numeric_axis: true,
+        range: Some((0.6, 0.8)),
+        ..chart([])
+    };
     let point = |(at, value): (f64, f64)| (at, Mark::new(format!("day {at}"), value, 1));
     chart.line("", [(0.0, 0.1), (3.0, 0.7), (47.0, 0.8)].map(point));
     let page = chart.html("a");
@@ -129,15 +135,21 @@ fn years_of_days_have_a_few_names_and_no_dots() {
 fn any_words_and_numbers_stay_inside_the_drawing() {
     let evil = format!("</text><script>\u{0}\u{ffff}\u{202e}&{}end", "W\u{4e16}".repeat(200));
     for value in [0.0, -1e-9, 1e17, f64::NAN, f64::INFINITY, f64::MAX] {
-        for place in [None, Some(Place { rank: 0, at: 0.0 })] {
+        for place in [None, Some(AxisPosition { rank: 0, at: 0.0 })] {
             let (series, shown) = (evil.clone(), evil.clone());
-            let odd = Mark { series, shown, place, within: None, ..mark(&evil, value) };
-            let marks = vec![odd, Mark { place, ..mark("plain", 0.0) }];
-            let levels = vec![Mark { shown: evil.clone(), ..mark(&evil, value) }];
-            let chart = Chart { marks, levels, ..Chart::new(&evil, &evil) };
+            let odd = Mark {
+                series,
+                value_label: shown,
+                position: place,
+                bounds: None,
+                ..mark(&evil, value)
+            };
+            let marks = vec![odd, Mark { position: place, ..mark("plain", 0.0) }];
+            let levels = vec![Mark { value_label: evil.clone(), ..mark(&evil, value) }];
+            let chart = Chart { marks, reference_lines: levels, ..Chart::new(&evil, &evil) };
             let page = chart.html("a");
             let (wide, narrow) = page.split_once("fit narrow").unwrap();
-            let file = chart.picture(std::slice::from_ref(&evil));
+            let file = chart.to_svg_file(std::slice::from_ref(&evil));
             for (svg, room) in [(wide, WIDE), (narrow, NARROW), (&file, WIDE)] {
                 for never in ["<script", "\u{0}", "\u{ffff}", "\u{202e}", "NaN", "\"inf"] {
                     assert!(!svg.contains(never), "{never:?}: {svg}");
@@ -147,8 +159,8 @@ fn any_words_and_numbers_stay_inside_the_drawing() {
             }
         }
     }
-    assert!(width(&fitted(&evil, 100.0)) <= 100.0);
-    assert!(wrapped(&"a word ".repeat(999), 200.0).iter().all(|line| width(line) <= 200.0));
+    assert!(width(&truncate_to_width(&evil, 100.0)) <= 100.0);
+    assert!(wrap_to_width(&"a word ".repeat(999), 200.0).iter().all(|line| width(line) <= 200.0));
 }
 
 #[test]

@@ -8,11 +8,11 @@ mod text;
 
 use std::fmt;
 
-pub use self::clock::time_of_day;
+pub use self::clock::parse_time_of_day;
 pub use self::pattern::Pattern;
 
 /// Seconds of a day.
-pub const DAY: i64 = 86_400;
+pub const SECONDS_PER_DAY: i64 = 86_400;
 
 /// A date with an optional time of day, without a time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,7 +25,7 @@ pub struct Moment {
 
 /// A calendar date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Civil {
+pub struct CivilDate {
     /// Year, 1 to 9999.
     pub year: i64,
     /// Month, 1 to 12.
@@ -35,17 +35,17 @@ pub struct Civil {
 }
 
 /// Formats a Unix timestamp as RFC 3339 in UTC, `YYYY-MM-DDThh:mm:ssZ`.
-pub fn utc(unix: impl TryInto<i64>) -> String {
-    format!("{}Z", Moment::of_seconds(unix.try_into().unwrap_or(i64::MAX)))
+pub fn format_utc(unix: impl TryInto<i64>) -> String {
+    format!("{}Z", Moment::from_seconds(unix.try_into().unwrap_or(i64::MAX)))
 }
 
 /// Formats the UTC date of a Unix timestamp, `YYYY-MM-DD`.
-pub fn utc_day(unix: impl TryInto<i64>) -> String {
-    let moment = Moment::of_seconds(unix.try_into().unwrap_or(i64::MAX));
+pub fn format_utc_date(unix: impl TryInto<i64>) -> String {
+    let moment = Moment::from_seconds(unix.try_into().unwrap_or(i64::MAX));
     Moment { seconds: None, ..moment }.to_string()
 }
 
-impl Civil {
+impl CivilDate {
     /// Returns the days since 1970-01-01, or `None` for an invalid date.
     pub fn days(self) -> Option<i64> {
         let Self { year, month, day } = self;
@@ -68,7 +68,7 @@ impl Civil {
     }
 
     /// Converts days since 1970-01-01 to a date.
-    pub fn of(days: i64) -> Self {
+    pub fn from_days(days: i64) -> Self {
         let shifted = days.saturating_add(719_468);
         let (cycle, of_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
         let year = (of_cycle - of_cycle / 1460 + of_cycle / 36_524 - of_cycle / 146_096) / 365;
@@ -83,14 +83,14 @@ impl Civil {
 
 impl Moment {
     /// Converts seconds since 1970-01-01T00:00:00.
-    pub fn of_seconds(seconds: i64) -> Self {
-        let of_day = seconds.rem_euclid(DAY) as u32;
-        Self { days: seconds.div_euclid(DAY), seconds: Some(of_day) }
+    pub fn from_seconds(seconds: i64) -> Self {
+        let of_day = seconds.rem_euclid(SECONDS_PER_DAY) as u32;
+        Self { days: seconds.div_euclid(SECONDS_PER_DAY), seconds: Some(of_day) }
     }
 
     /// Returns the calendar date.
-    pub fn civil(self) -> Civil {
-        Civil::of(self.days)
+    pub fn civil(self) -> CivilDate {
+        CivilDate::from_days(self.days)
     }
 
     /// The day of the week, 1 for Monday to 7 for Sunday.
@@ -107,7 +107,9 @@ impl Moment {
     pub fn days_to(self, other: Self) -> f64 {
         let days = (other.days - self.days) as f64;
         match (self.seconds, other.seconds) {
-            (Some(from), Some(to)) => days + (f64::from(to) - f64::from(from)) / DAY as f64,
+            (Some(from), Some(to)) => {
+                days + (f64::from(to) - f64::from(from)) / SECONDS_PER_DAY as f64
+            }
             _ => days,
         }
     }
@@ -123,7 +125,7 @@ impl Moment {
 impl fmt::Display for Moment {
     /// `YYYY-MM-DD` or `YYYY-MM-DDThh:mm:ss`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Civil { year, month, day } = self.civil();
+        let CivilDate { year, month, day } = self.civil();
         write!(f, "{year:04}-{month:02}-{day:02}")?;
         match self.seconds {
             Some(s) => write!(f, "T{:02}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60),
@@ -143,12 +145,12 @@ mod tests {
 
     #[test]
     fn unix_seconds_are_told_in_utc() {
-        assert_eq!(utc(1_767_225_600_u64), "2026-01-01T00:00:00Z");
+        assert_eq!(format_utc(1_767_225_600_u64), "2026-01-01T00:00:00Z");
         assert_eq!(
-            (utc(-1_i64), utc_day(-1_i64)),
+            (format_utc(-1_i64), format_utc_date(-1_i64)),
             ("1969-12-31T23:59:59Z".into(), "1969-12-31".into())
         );
-        assert!(utc(u64::MAX).ends_with('Z'), "whatever a peer sends");
+        assert!(format_utc(u64::MAX).ends_with('Z'), "whatever a peer sends");
     }
 
     #[test]
@@ -266,10 +268,10 @@ mod tests {
         for (text, seconds) in
             [("8:30", 30_600), ("08:30:00", 30_600), ("8:30:05.5 PM", 73_805), ("24:00", 86_400)]
         {
-            assert_eq!(time_of_day(text), Some(seconds), "{text}");
+            assert_eq!(parse_time_of_day(text), Some(seconds), "{text}");
         }
         for bad in ["8", "25:00", "8:5", "120/80", "1:2", "08:30x", "", "8:30 13 May 2024"] {
-            assert_eq!(time_of_day(bad), None, "{bad}");
+            assert_eq!(parse_time_of_day(bad), None, "{bad}");
         }
     }
 
@@ -286,7 +288,7 @@ mod tests {
     proptest! {
         #[test]
         fn days_and_dates_are_each_other(days in -700_000i64..2_900_000) {
-            let civil = Civil::of(days);
+            let civil = CivilDate::from_days(days);
             prop_assert_eq!(civil.days(), Some(days));
             let moment = Moment { days, seconds: None };
             prop_assert_eq!(Moment::parse(&moment.to_string()), Some(moment));

@@ -1,6 +1,6 @@
 //! Names of months and days of the week, as spreadsheets and databases of several countries write them.
 
-use crate::letters::unaccented;
+use crate::normalization::unaccented;
 
 /// Month names without accents in English, German, French, Spanish, Italian, Portuguese, Dutch and the Scandinavian
 /// languages. Unambiguous prefixes also match.
@@ -40,21 +40,21 @@ const WEEKDAYS: [&[&str]; 7] = [
 ];
 
 /// Whether `letters` is a case-insensitive prefix of `name` with at least `min_length` bytes.
-fn begins(name: &str, letters: &str, least: usize) -> bool {
+fn has_prefix(name: &str, letters: &str, min_length: usize) -> bool {
     let start = name.as_bytes().get(..letters.len());
-    letters.len() >= least
+    letters.len() >= min_length
         && start.is_some_and(|start| start.eq_ignore_ascii_case(letters.as_bytes()))
 }
 
 /// Removes accents.
-fn plain(letters: &str) -> std::borrow::Cow<'_, str> {
+fn strip_accents(letters: &str) -> std::borrow::Cow<'_, str> {
     if letters.is_ascii() { letters.into() } else { unaccented(letters).into() }
 }
 
 /// Returns the month (1 to 12) for a name or an unambiguous prefix of at least three letters.
 pub(super) fn month(letters: &str) -> Option<u32> {
-    let letters = plain(letters);
-    let is = |names: &&[&str]| names.iter().any(|name| begins(name, &letters, 3));
+    let letters = strip_accents(letters);
+    let is = |names: &&[&str]| names.iter().any(|name| has_prefix(name, &letters, 3));
     let mut found = (1..).zip(&MONTHS).filter(|(_, names)| is(names));
     let (month, _) = found.next()?;
     found.next().is_none().then_some(month)
@@ -62,8 +62,8 @@ pub(super) fn month(letters: &str) -> Option<u32> {
 
 /// Whether a name is that of a day of the week.
 pub(super) fn is_weekday(letters: &str) -> bool {
-    let letters = plain(letters);
-    WEEKDAYS.iter().flat_map(|names| *names).any(|name| begins(name, &letters, 2))
+    let letters = strip_accents(letters);
+    WEEKDAYS.iter().flat_map(|names| *names).any(|name| has_prefix(name, &letters, 2))
 }
 
 #[cfg(test)]

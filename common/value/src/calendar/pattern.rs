@@ -1,13 +1,13 @@
 //! Parses dates with an explicit pattern, for formats that are otherwise ambiguous.
 
-use super::text::{Reader, plain};
-use super::{Civil, Moment};
+use super::text::{Reader, normalize};
+use super::{CivilDate, Moment};
 
 /// The pattern fields, longest first.
 const FIELDS: [&str; 8] = ["YYYY", "MON", "YY", "MM", "DD", "hh", "mm", "ss"];
 
 /// Maximum length of a pattern, in bytes.
-const LONGEST: usize = 64;
+const MAX_PATTERN_BYTES: usize = 64;
 
 /// A date pattern made of `YYYY` or `YY`, `MON` (a month name) or `MM`, `DD`, `hh`, `mm`, `ss` and literal separators.
 /// `M` and `D` match one or two digits.
@@ -26,7 +26,7 @@ impl<'a> Pattern<'a> {
     pub fn new(text: &'a str, first_year: Option<u16>) -> Result<Self, &'static str> {
         let (has_year, has_short) = (text.contains("YYYY"), text.contains("YY"));
         match first_year {
-            _ if text.len() > LONGEST || !has_short => {
+            _ if text.len() > MAX_PATTERN_BYTES || !has_short => {
                 Err("a pattern like \"DD.MM.YYYY\" or \"D-MON-YY\" is expected")
             }
             Some(_) if has_year => Err("YYYY is the whole year, so first_year has no meaning"),
@@ -43,40 +43,40 @@ impl<'a> Pattern<'a> {
     pub fn read(self, text: &str) -> Option<(Moment, Option<i32>)> {
         let single = |field: u8, double: &str| (!self.text.contains(double)).then_some(field);
         let singles = [single(b'M', "MM"), single(b'D', "DD")];
-        let text = plain(text);
+        let text = normalize(text);
         let (mut pattern, mut text) = (self.text.as_bytes(), Reader(text.trim().as_bytes()));
-        let mut civil = Civil { year: 0, month: 1, day: 1 };
+        let mut civil = CivilDate { year: 0, month: 1, day: 1 };
         let mut time: [Option<i64>; 3] = [None; 3];
         while let Some(first) = pattern.first() {
             let field = FIELDS.iter().find(|field| pattern.starts_with(field.as_bytes()));
             let Some(field) = field else {
                 match singles.iter().position(|single| *single == Some(*first)) {
-                    Some(0) => civil.month = text.short()?,
-                    Some(_) => civil.day = text.short()?,
-                    None => text.after(*first).map(|_| ())?,
+                    Some(0) => civil.month = text.read_short_number()?,
+                    Some(_) => civil.day = text.read_short_number()?,
+                    None => text.consume(*first).map(|_| ())?,
                 }
                 pattern = pattern.get(1..)?;
                 continue;
             };
             match *field {
-                "YYYY" => civil.year = text.number(4)?,
-                "YY" => civil.year = self.year(text.number(2)?)?,
+                "YYYY" => civil.year = text.read_digits(4)?,
+                "YY" => civil.year = self.year(text.read_digits(2)?)?,
                 "MON" => civil.month = text.month()?,
-                "MM" => civil.month = u32::try_from(text.number(2)?).ok()?,
-                "DD" => civil.day = u32::try_from(text.number(2)?).ok()?,
-                "hh" => time[0] = Some(text.number(2)?),
-                "mm" => time[1] = Some(text.number(2)?),
-                _ => time[2] = Some(text.number(2)?),
+                "MM" => civil.month = u32::try_from(text.read_digits(2)?).ok()?,
+                "DD" => civil.day = u32::try_from(text.read_digits(2)?).ok()?,
+                "hh" => time[0] = Some(text.read_digits(2)?),
+                "mm" => time[1] = Some(text.read_digits(2)?),
+                _ => time[2] = Some(text.read_digits(2)?),
             }
             pattern = pattern.get(field.len()..)?;
         }
         let days = civil.days()?;
         let (moment, offset) = match time {
-            [None, None, None] => text.time_of(days)?,
+            [None, None, None] => text.read_optional_time(days)?,
             [hour, minute, second] => {
-                text.fraction();
+                text.skip_fraction();
                 let [hour, minute, second] = [hour, minute, second].map(Option::unwrap_or_default);
-                (Moment::at(days, hour, minute, second)?, text.offset()?)
+                (Moment::from_day_and_time(days, hour, minute, second)?, text.read_offset()?)
             }
         };
         // A pattern such as `hh:mm UTC` has already consumed the zone name as a literal.

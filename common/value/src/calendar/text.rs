@@ -2,14 +2,14 @@
 
 use std::borrow::Cow;
 
-use super::{Civil, Moment, names};
-use crate::letters::composed;
+use super::{CivilDate, Moment, names};
+use crate::normalization::normalize_nfkc;
 
 /// Minimum length of a date in bytes, as in `1.1.2024`.
-const SHORTEST: usize = 8;
+const MIN_DATE_BYTES: usize = 8;
 
 /// Maximum length of a date and time, in bytes.
-const LONGEST: usize = 96;
+const MAX_DATE_BYTES: usize = 96;
 
 impl Moment {
     /// Parses an unambiguous date with an optional time, ignoring any UTC offset.
@@ -23,33 +23,33 @@ impl Moment {
 
     /// Like [`Moment::parse`], but also returns the UTC offset in seconds, if present.
     pub fn parse_instant(text: &str) -> Option<(Self, Option<i32>)> {
-        Self::parse_dated(text).filter(|(moment, _)| {
+        Self::parse_date_with_offset(text).filter(|(moment, _)| {
             moment.seconds.is_some() || !text.trim().bytes().all(|byte| byte.is_ascii_digit())
         })
     }
 
     /// Like [`Moment::parse_instant`], for text that is known to be a date. It therefore accepts `20240131`.
-    pub fn parse_dated(text: &str) -> Option<(Self, Option<i32>)> {
+    pub fn parse_date_with_offset(text: &str) -> Option<(Self, Option<i32>)> {
         let text = text.trim();
-        let may_be = (SHORTEST..=LONGEST).contains(&text.len());
+        let may_be = (MIN_DATE_BYTES..=MAX_DATE_BYTES).contains(&text.len());
         if !may_be || !text.bytes().any(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let text = plain(text);
+        let text = normalize(text);
         let found = Reader(text.trim().as_bytes()).moment();
-        found.or_else(|| Reader(text.trim().as_bytes()).behind_weekday()?.moment())
+        found.or_else(|| Reader(text.trim().as_bytes()).skip_weekday()?.moment())
     }
 
-    /// As [`Moment::parse_dated`], without the offset.
+    /// As [`Moment::parse_date_with_offset`], without the offset.
     pub fn parse_date(text: &str) -> Option<Self> {
-        Self::parse_dated(text).map(|(moment, _)| moment)
+        Self::parse_date_with_offset(text).map(|(moment, _)| moment)
     }
 }
 
 /// Normalises spaces and digits to ASCII, and replaces the Japanese and Chinese year, month and day characters with
 /// separators.
-pub(super) fn plain(text: &str) -> Cow<'_, str> {
-    match composed(text) {
+pub(super) fn normalize(text: &str) -> Cow<'_, str> {
+    match normalize_nfkc(text) {
         text if text.contains('年') => text.replace(['年', '月'], "-").replace('日', " ").into(),
         text => text,
     }
@@ -63,52 +63,53 @@ impl Reader<'_> {
     fn moment(mut self) -> Option<(Moment, Option<i32>)> {
         let mut of_c = self;
         match self.day() {
-            Some(civil) => self.time_of(civil.days()?),
-            None => of_c.day_around_time(),
+            Some(civil) => self.read_optional_time(civil.days()?),
+            None => of_c.read_ctime(),
         }
     }
 
     /// Skips a leading weekday, or returns `None` if there is none.
-    fn behind_weekday(mut self) -> Option<Self> {
+    fn skip_weekday(mut self) -> Option<Self> {
         let is_weekday = names::is_weekday(self.letters()?);
         self.skip(b".");
         self.skip(b",");
-        self.blanks();
+        self.skip_spaces();
         is_weekday.then_some(self)
     }
 
-    fn day(&mut self) -> Option<Civil> {
+    fn day(&mut self) -> Option<CivilDate> {
         match self.0.iter().take_while(|byte| byte.is_ascii_digit()).count() {
             8 => {
-                let (year, month, day) = (self.number(4)?, self.number(2)?, self.number(2)?);
+                let (year, month, day) =
+                    (self.read_digits(4)?, self.read_digits(2)?, self.read_digits(2)?);
                 let [month, day] = [month, day].map(|number| u32::try_from(number).unwrap_or(0));
-                Some(Civil { year, month, day })
+                Some(CivilDate { year, month, day })
             }
             4 => self.year_first(),
             1 | 2 => {
-                let day = self.short()?;
-                let is_dotted = self.after(b'.').is_some();
-                self.blanks();
+                let day = self.read_short_number()?;
+                let is_dotted = self.consume(b'.').is_some();
+                self.skip_spaces();
                 if is_dotted && self.0.first().is_some_and(u8::is_ascii_digit) {
-                    let month = self.short()?;
-                    self.after(b'.')?.blanks();
-                    return Some(Civil { year: self.number(4)?, month, day });
+                    let month = self.read_short_number()?;
+                    self.consume(b'.')?.skip_spaces();
+                    return Some(CivilDate { year: self.read_digits(4)?, month, day });
                 }
                 self.skip(b"-/");
-                self.of();
+                self.skip_de();
                 let month = self.month()?;
                 self.skip(b"-/");
-                self.blanks();
-                self.of();
-                Some(Civil { year: self.number(4)?, month, day })
+                self.skip_spaces();
+                self.skip_de();
+                Some(CivilDate { year: self.read_digits(4)?, month, day })
             }
             0 => {
                 let month = self.month()?;
-                self.blanks().then_some(())?;
-                let day = self.short()?;
+                self.skip_spaces().then_some(())?;
+                let day = self.read_short_number()?;
                 self.skip(b",");
-                self.blanks().then_some(())?;
-                Some(Civil { year: self.number(4)?, month, day })
+                self.skip_spaces().then_some(())?;
+                Some(CivilDate { year: self.read_digits(4)?, month, day })
             }
             _ => None,
         }
@@ -116,41 +117,41 @@ impl Reader<'_> {
 
     /// Reads a year, month and day. With dots and no spaces, two digits are required, because `2024.1.5` may be a
     /// version number.
-    fn year_first(&mut self) -> Option<Civil> {
-        let year = self.number(4)?;
+    fn year_first(&mut self) -> Option<CivilDate> {
+        let year = self.read_digits(4)?;
         let mark = *self.0.first().filter(|byte| matches!(byte, b'-' | b'/' | b'.'))?;
-        let is_spaced = self.after(mark)?.blanks();
+        let is_spaced = self.consume(mark)?.skip_spaces();
         let part = |reader: &mut Self| match mark == b'.' && !is_spaced {
-            true => u32::try_from(reader.number(2)?).ok(),
-            false => reader.short(),
+            true => u32::try_from(reader.read_digits(2)?).ok(),
+            false => reader.read_short_number(),
         };
         let month = part(self)?;
-        self.after(mark)?.blanks();
+        self.consume(mark)?.skip_spaces();
         let day = part(self)?;
         // Hungarian dates end with a dot.
         if is_spaced {
             self.skip(b".");
         }
-        Some(Civil { year, month, day })
+        Some(CivilDate { year, month, day })
     }
 
     /// Reads C's `ctime` format, in which the time precedes the year: `Feb 13 08:05:30 2024`.
-    fn day_around_time(&mut self) -> Option<(Moment, Option<i32>)> {
+    fn read_ctime(&mut self) -> Option<(Moment, Option<i32>)> {
         let month = self.month()?;
-        self.blanks().then_some(())?;
-        let day = self.short()?;
-        self.blanks().then_some(())?;
-        let [hour, minute, second] = self.clock(b':')?;
-        self.blanks().then_some(())?;
-        let offset = self.utc().then_some(0);
-        self.blanks();
-        let days = Civil { year: self.number(4)?, month, day }.days()?;
+        self.skip_spaces().then_some(())?;
+        let day = self.read_short_number()?;
+        self.skip_spaces().then_some(())?;
+        let [hour, minute, second] = self.read_time(b':')?;
+        self.skip_spaces().then_some(())?;
+        let offset = self.skip_utc_name().then_some(0);
+        self.skip_spaces();
+        let days = CivilDate { year: self.read_digits(4)?, month, day }.days()?;
         let is_all = self.0.is_empty();
-        Some((Moment::at(days, hour, minute, second).filter(|_| is_all)?, offset))
+        Some((Moment::from_day_and_time(days, hour, minute, second).filter(|_| is_all)?, offset))
     }
 
     /// Reads a number with exactly `digits` digits.
-    pub(super) fn number(&mut self, digits: usize) -> Option<i64> {
+    pub(super) fn read_digits(&mut self, digits: usize) -> Option<i64> {
         let (number, rest) = self.0.split_at_checked(digits)?;
         self.0 = rest;
         number.iter().try_fold(0, |value, digit| {
@@ -159,9 +160,9 @@ impl Reader<'_> {
     }
 
     /// Reads a number with one or two digits.
-    pub(super) fn short(&mut self) -> Option<u32> {
+    pub(super) fn read_short_number(&mut self) -> Option<u32> {
         let digits = if self.0.get(1).is_some_and(u8::is_ascii_digit) { 2 } else { 1 };
-        u32::try_from(self.number(digits)?).ok()
+        u32::try_from(self.read_digits(digits)?).ok()
     }
 
     /// Reads a run of letters.
@@ -181,7 +182,7 @@ impl Reader<'_> {
     }
 
     /// Consumes a required separator.
-    pub(super) fn after(&mut self, separator: u8) -> Option<&mut Self> {
+    pub(super) fn consume(&mut self, separator: u8) -> Option<&mut Self> {
         self.0 = self.0.strip_prefix(&[separator])?;
         Some(self)
     }
@@ -196,14 +197,14 @@ impl Reader<'_> {
     }
 
     /// Skips whitespace, and returns whether there was any.
-    pub(super) fn blanks(&mut self) -> bool {
+    pub(super) fn skip_spaces(&mut self) -> bool {
         let before = self.0.len();
         self.0 = self.0.trim_ascii_start();
         self.0.len() < before
     }
 
     /// Skips the `de` between day, month and year in Spanish and Portuguese dates.
-    fn of(&mut self) {
+    fn skip_de(&mut self) {
         self.0 = self.0.strip_prefix(b"de ").unwrap_or(self.0);
     }
 }

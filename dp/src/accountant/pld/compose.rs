@@ -8,7 +8,7 @@
 
 use super::fourier::{Complex, Fourier};
 use super::grid::LossGrid;
-use super::losses::{discretise, range};
+use super::losses::{discretise, loss_range};
 use super::mechanism::{Direction, LossMechanism};
 use crate::error::DpError;
 
@@ -17,9 +17,9 @@ type Uses = [(LossMechanism, u32)];
 /// Relative error of epsilon that the grid is chosen for.
 const GRID_ERROR: f64 = 1e-3;
 /// Share of delta allowed for all truncated tails.
-const CUT_OFF: f64 = 1e-7;
+const TRUNCATION_DELTA_SHARE: f64 = 1e-7;
 /// Points of the coarse grid that finds the saddle point.
-const COARSE: f64 = 4096.0;
+const COARSE_GRID_POINTS: f64 = 4096.0;
 /// Maximum number of points in a grid or window.
 const MAX_POINTS: f64 = (1 << 22) as f64;
 /// Initial half-width of the window, in standard deviations of the tilted sum.
@@ -30,21 +30,21 @@ const ROUNDING: f64 = 1e-7;
 /// Epsilon of a composition in one direction.
 pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f64, DpError> {
     let total: f64 = uses.iter().map(|(_, count)| f64::from(*count)).sum();
-    let tail = delta * CUT_OFF / total;
+    let tail = delta * TRUNCATION_DELTA_SHARE / total;
     let widest = uses
         .iter()
-        .map(|(mechanism, _)| range(mechanism, direction, tail))
+        .map(|(mechanism, _)| loss_range(mechanism, direction, tail))
         .fold(0.0_f64, |widest, (low, high)| widest.max(high - low));
     let on = |step: f64| -> Vec<(LossGrid, f64)> {
         let grid = |m: &LossMechanism| discretise(m, direction, tail, step);
         uses.iter().map(|(m, count)| (grid(m), f64::from(*count))).collect()
     };
-    let coarse = Composition(on(widest / COARSE));
+    let coarse = Composition(on(widest / COARSE_GRID_POINTS));
     let theta = coarse.saddle_point(delta);
     let [_, mean, variance] = coarse.cumulant(theta);
     let wanted = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total);
-    let least = widest.max(2.0 * DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
-    let step = wanted.sqrt().min(widest / 64.0).max(least);
+    let min_step = widest.max(2.0 * DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
+    let step = wanted.sqrt().min(widest / 64.0).max(min_step);
     let fine = Composition(on(step));
     let mut reach = DEVIATIONS * variance.sqrt() + 30.0 / theta + 16.0 * step;
     while reach / step < MAX_POINTS / 2.0 {
@@ -117,9 +117,9 @@ impl Composition {
         let mut discounted = 0.0;
         for index in (first..first + size as i64).rev() {
             let next = (index + 1) as f64 * step;
-            let place = usize::try_from((index + 1).rem_euclid(size as i64)).ok()?;
+            let slot = usize::try_from((index + 1).rem_euclid(size as i64)).ok()?;
             // The point above the window is its lowest one, wrapped around.
-            let mass = if index + 1 == first + size as i64 { 0.0 } else { sum[place].max(0.0) };
+            let mass = if index + 1 == first + size as i64 { 0.0 } else { sum[slot].max(0.0) };
             let mass = mass * (k - theta * next).exp();
             let now = reached + gain * (mass + discounted);
             discounted = (-step).exp() * (mass + discounted);
@@ -140,8 +140,8 @@ impl Composition {
     /// Chernoff's bound on the probability that the sum is above `high`, at the better of a few
     /// tilts.
     fn mass_above(&self, high: f64, theta: f64) -> f64 {
-        let most: f64 = self.0.iter().map(|(grid, count)| count * grid.highest()).sum();
-        if most <= high {
+        let max_loss: f64 = self.0.iter().map(|(grid, count)| count * grid.highest()).sum();
+        if max_loss <= high {
             return 0.0;
         }
         let bound = |tilt: f64| (self.cumulant(tilt)[0] - tilt * high).exp();
@@ -157,8 +157,8 @@ impl Composition {
             let mut folded = vec![Complex::real(0.0); size];
             for (i, mass) in grid.mass.iter().enumerate() {
                 let index = grid.first + i as i64;
-                let place = usize::try_from(index.rem_euclid(size as i64)).ok()?;
-                folded[place].re += mass * (theta * index as f64 * grid.step - k).exp();
+                let slot = usize::try_from(index.rem_euclid(size as i64)).ok()?;
+                folded[slot].re += mass * (theta * index as f64 * grid.step - k).exp();
             }
             transform.forward(&mut folded);
             for (p, f) in product.iter_mut().zip(&folded) {

@@ -25,13 +25,13 @@ impl Fourier {
     /// Prepares a transform of `size` values, which must be a power of two.
     pub fn new(size: usize) -> Self {
         let half = size / 2;
-        let turn = |j: usize| {
+        let twiddle = |j: usize| {
             let (sin, cos) = (std::f64::consts::PI * j as f64 / half as f64).sin_cos();
             Complex { re: cos, im: -sin }
         };
         let mut stages = Vec::new();
         if half > 0 {
-            stages.push((0..half).map(turn).collect::<Vec<_>>());
+            stages.push((0..half).map(twiddle).collect::<Vec<_>>());
         }
         while let Some(last) = stages.last().filter(|last| last.len() > 1) {
             stages.push(last.iter().copied().step_by(2).collect());
@@ -41,11 +41,11 @@ impl Fourier {
 
     /// Applies the forward transform in place.
     pub fn forward(&self, values: &mut [Complex]) {
-        for turns in &self.stages {
-            for block in values.chunks_exact_mut(turns.len() * 2) {
-                let (low, high) = block.split_at_mut(turns.len());
-                for ((a, b), turn) in low.iter_mut().zip(high).zip(turns) {
-                    (*a, *b) = (*a + *b, (*a - *b) * *turn);
+        for twiddles in &self.stages {
+            for block in values.chunks_exact_mut(twiddles.len() * 2) {
+                let (low, high) = block.split_at_mut(twiddles.len());
+                for ((a, b), twiddle) in low.iter_mut().zip(high).zip(twiddles) {
+                    (*a, *b) = (*a + *b, (*a - *b) * *twiddle);
                 }
             }
         }
@@ -53,11 +53,11 @@ impl Fourier {
 
     /// Applies the inverse transform in place, without dividing by the length.
     pub fn backward(&self, values: &mut [Complex]) {
-        for turns in self.stages.iter().rev() {
-            for block in values.chunks_exact_mut(turns.len() * 2) {
-                let (low, high) = block.split_at_mut(turns.len());
-                for ((a, b), turn) in low.iter_mut().zip(high).zip(turns) {
-                    let turned = *b * Complex { re: turn.re, im: -turn.im };
+        for twiddles in self.stages.iter().rev() {
+            for block in values.chunks_exact_mut(twiddles.len() * 2) {
+                let (low, high) = block.split_at_mut(twiddles.len());
+                for ((a, b), twiddle) in low.iter_mut().zip(high).zip(twiddles) {
+                    let turned = *b * Complex { re: twiddle.re, im: -twiddle.im };
                     (*a, *b) = (*a + turned, *a - turned);
                 }
             }

@@ -14,12 +14,12 @@ const NODES: [(f64, f64); 3] = [
 
 /// Range of the finite losses of a release, if outputs of probability at most `tail` on each side
 /// are left out.
-pub(super) fn range(mechanism: &LossMechanism, direction: Direction, tail: f64) -> (f64, f64) {
+pub(super) fn loss_range(mechanism: &LossMechanism, direction: Direction, tail: f64) -> (f64, f64) {
     match *mechanism {
         LossMechanism::Laplace { scale } => (-1.0 / scale, 1.0 / scale),
         LossMechanism::DiscreteLaplace { parameter, sensitivity } => {
-            let most = parameter * f64::from(sensitivity);
-            (-most, most)
+            let max_loss = parameter * f64::from(sensitivity);
+            (-max_loss, max_loss)
         }
         LossMechanism::DiscreteGaussian { sigma, sensitivity } => {
             let (s, reach) = (f64::from(sensitivity), deviations(tail) * sigma + 1.0);
@@ -27,7 +27,7 @@ pub(super) fn range(mechanism: &LossMechanism, direction: Direction, tail: f64) 
             (loss((s - reach).floor()), loss((s + reach).ceil()))
         }
         _ => {
-            let mixture = Mixture::of(mechanism, direction);
+            let mixture = Mixture::new(mechanism, direction);
             let (from, to) = mixture.support(tail);
             let (a, b) = (mixture.loss(from), mixture.loss(to));
             (a.min(b), a.max(b))
@@ -43,14 +43,14 @@ pub(super) fn discretise(
     tail: f64,
     step: f64,
 ) -> LossGrid {
-    let (low, high) = range(mechanism, direction, tail);
+    let (low, high) = loss_range(mechanism, direction, tail);
     let mut grid = LossGrid::new(step, low, high);
     match *mechanism {
         LossMechanism::Laplace { scale } => {
             grid.add(1.0 / scale, 0.5);
             grid.add(-1.0 / scale, 0.5 * (-1.0 / scale).exp());
             let density = |x: f64| 0.5 / scale * ((x - 1.0) / scale).exp();
-            let pieces = pieces(2.0 / scale, step).max((16.0 / scale).ceil());
+            let pieces = piece_count(2.0 / scale, step).max((16.0 / scale).ceil());
             integrate(&mut grid, (0.0, 1.0), pieces, density, |x| (2.0 * x - 1.0) / scale);
         }
         LossMechanism::DiscreteLaplace { parameter: a, sensitivity } => {
@@ -74,11 +74,11 @@ pub(super) fn discretise(
             grid.add(f64::INFINITY, tail);
         }
         _ => {
-            let mixture = Mixture::of(mechanism, direction);
+            let mixture = Mixture::new(mechanism, direction);
             let support = mixture.support(tail);
             let z = mixture.sigma;
             let spread = (support.1 - support.0) * f64::from(mixture.group) / (z * z);
-            let pieces = pieces(spread, step).max((support.1 - support.0) / z * 32.0);
+            let pieces = piece_count(spread, step).max((support.1 - support.0) / z * 32.0);
             integrate(&mut grid, support, pieces, |x| mixture.density(x), |x| mixture.loss(x));
             grid.add(low, tail);
             grid.add(f64::INFINITY, tail);
@@ -88,7 +88,7 @@ pub(super) fn discretise(
 }
 
 /// Returns the number of intervals for which the loss changes by at most a third of a step in each.
-fn pieces(spread: f64, step: f64) -> f64 {
+fn piece_count(spread: f64, step: f64) -> f64 {
     (3.0 * spread / step).clamp(1.0, MAX_PIECES).ceil()
 }
 
@@ -138,7 +138,7 @@ struct Mixture {
 }
 
 impl Mixture {
-    fn of(mechanism: &LossMechanism, direction: Direction) -> Self {
+    fn new(mechanism: &LossMechanism, direction: Direction) -> Self {
         let (q, sigma, group) = match *mechanism {
             LossMechanism::Gaussian { noise_multiplier } => (1.0, noise_multiplier, 1),
             LossMechanism::SampledGaussian { sampling_rate, noise_multiplier } => {

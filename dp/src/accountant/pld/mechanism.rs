@@ -1,7 +1,7 @@
 //! The supported mechanisms and the domains of their parameters.
 
 use crate::accountant::{MAX_NOISE_MULTIPLIER, MIN_NOISE_MULTIPLIER};
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 
 /// Maximum number of records in a group.
 const MAX_GROUP: u16 = 1024;
@@ -85,9 +85,9 @@ impl LossMechanism {
     pub(super) fn validate(&self) -> Result<(), DpError> {
         let noise = |z: f64| {
             let (low, high) = (MIN_NOISE_MULTIPLIER, MAX_NOISE_MULTIPLIER);
-            in_range("noise_multiplier", z, low, high, "between 0.01 and 1e9")
+            check_range("noise_multiplier", z, low, high, "between 0.01 and 1e9")
         };
-        let rate = |q: f64| in_range("sampling_rate", q, f64::MIN_POSITIVE, 1.0, "in (0, 1]");
+        let rate = |q: f64| check_range("sampling_rate", q, f64::MIN_POSITIVE, 1.0, "in (0, 1]");
         let sensitive = |s: u32| match s {
             0 => Err(DpError::parameter("sensitivity", s, "at least 1")),
             _ => Ok(()),
@@ -107,14 +107,16 @@ impl LossMechanism {
             }
             Self::DiscreteGaussian { sigma, sensitivity } => {
                 sensitive(sensitivity)?;
-                in_range("sigma", sigma, 0.1, MAX_DISCRETE_SIGMA, "between 0.1 and 1e5")
+                check_range("sigma", sigma, 0.1, MAX_DISCRETE_SIGMA, "between 0.1 and 1e5")
             }
-            Self::Laplace { scale } => in_range("scale", scale, 1e-3, 1e9, "between 1e-3 and 1e9"),
+            Self::Laplace { scale } => {
+                check_range("scale", scale, 1e-3, 1e9, "between 1e-3 and 1e9")
+            }
             Self::DiscreteLaplace { parameter, sensitivity } => {
                 sensitive(sensitivity)?;
-                in_range("parameter", parameter, 1e-9, 1e3, "between 1e-9 and 1e3")?;
+                check_range("parameter", parameter, 1e-9, 1e3, "between 1e-9 and 1e3")?;
                 let total = parameter * f64::from(sensitivity);
-                in_range("parameter times sensitivity", total, 1e-9, 1e3, "between 1e-9 and 1e3")
+                check_range("parameter times sensitivity", total, 1e-9, 1e3, "between 1e-9 and 1e3")
             }
         }
     }

@@ -19,10 +19,10 @@ mod grid;
 mod losses;
 mod mechanism;
 
-pub use filter::{GaussianLimit, Price, SampledNoise, WholeLoss};
+pub use filter::{GaussianLimit, JobLoss, Price, SampledNoise};
 pub use mechanism::LossMechanism;
 
-use crate::error::{DpError, in_range};
+use crate::error::{DpError, check_range};
 use mechanism::Direction;
 
 /// The label that must accompany the estimate wherever it is displayed.
@@ -38,7 +38,7 @@ pub const PLD_LABEL: &str = "estimate";
 /// If a parameter is outside its domain, or if the loss is so large that no grid holds it (then take
 /// the Renyi bound).
 pub fn pld_epsilon(uses: &[(LossMechanism, u32)], delta: f64) -> Result<f64, DpError> {
-    in_range("delta", delta, 1e-200, 1.0 - f64::EPSILON, "between 1e-200 and 1")?;
+    check_range("delta", delta, 1e-200, 1.0 - f64::EPSILON, "between 1e-200 and 1")?;
     for (mechanism, _) in uses {
         mechanism.validate()?;
     }

@@ -28,13 +28,13 @@ use super::tau::discrete_sum_tau;
 use crate::error::DpError;
 
 /// Maximum number of steps between 0 and 1 in a private release, which is far finer than its noise.
-const MOST_STEPS: f64 = 1_048_576.0;
+const MAX_PRIVATE_STEPS: f64 = 1_048_576.0;
 
 /// Maximum sigma that the noise sampler supports.
-const MOST_SIGMA: f64 = 268_435_456.0;
+const MAX_SIGMA: f64 = 268_435_456.0;
 
 /// Maximum number of steps at which the products and remainders in [`Grid::round`] are accurate enough to be useful.
-const FINEST: u64 = 1 << 48;
+const MAX_GRID_STEPS: u64 = 1 << 48;
 
 /// The multiples of `1 / steps` that values are rounded to, as whole numbers of steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Grid {
     pub fn finest(values: u64) -> Self {
         let room = (1_u64 << 62) / values.max(1);
         let steps: u64 = if room == 0 { 1 } else { 1 << room.ilog2() };
-        Self(steps.min(FINEST))
+        Self(steps.min(MAX_GRID_STEPS))
     }
 
     /// Returns the number of steps between 0 and 1, which is the amount that a count adds.
@@ -128,9 +128,9 @@ pub(super) fn derive(p: &ReleaseParameters) -> Result<Release, DpError> {
     };
     let fits = |steps: f64| {
         let (_, sigma_local, tail) = noise(steps);
-        n * steps * rows + tail <= LANE_LIMIT && p.largest_share(sigma_local) <= MOST_SIGMA
+        n * steps * rows + tail <= LANE_LIMIT && p.largest_share(sigma_local) <= MAX_SIGMA
     };
-    let mut steps = MOST_STEPS;
+    let mut steps = MAX_PRIVATE_STEPS;
     while steps > 1.0 && !fits(steps) {
         steps /= 2.0;
     }

@@ -56,7 +56,10 @@ fn the_finest_steps_that_fit_are_taken() {
         let filled =
             |steps: f64| 10.0 * steps * rows as f64 + release.noise_tail * steps / release.scale;
         assert!(filled(release.scale) <= LANE_LIMIT, "{rows}");
-        assert!(release.scale == MOST_STEPS || filled(2.0 * release.scale) > LANE_LIMIT, "{rows}");
+        assert!(
+            release.scale == MAX_PRIVATE_STEPS || filled(2.0 * release.scale) > LANE_LIMIT,
+            "{rows}"
+        );
         assert!(release.clamp as f64 >= release.scale * rows as f64, "no declared row is cut off");
     }
     let error = with(|p| p.max_units_per_node = 300_000_000).unwrap_err();

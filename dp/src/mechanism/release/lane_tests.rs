@@ -81,8 +81,8 @@ fn nothing_that_there_is_room_for_is_clamped() {
         let usual = release(cohort, apart, None);
         for room in [1.0, 1e4, 1e6, 3e6, 1e9] {
             let made = release(cohort, apart, Some(room));
-            assert!(made.holds(room) && made.scale <= usual.scale, "{cohort} {room}");
-            assert!(made.scale == usual.scale || !usual.holds(room), "{cohort} {room}");
+            assert!(made.has_room_for(room) && made.scale <= usual.scale, "{cohort} {room}");
+            assert!(made.scale == usual.scale || !usual.has_room_for(room), "{cohort} {room}");
             let adding = if apart { 1.0 } else { f64::from(cohort) };
             assert!(adding * made.clamp as f64 + made.noise_tail < 2_147_483_648.0);
             let (before, now) = (usual.rdp().unwrap(), made.rdp().unwrap());

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bits::lane_bits;
-use super::compact::{BETA, rounded_distance, sampled_at_most};
+use super::compact::{BETA, rounded_distance, sample_size_bound};
 use super::parameters::ReleaseParameters;
 use super::tau::discrete_sum_tau;
 use super::{LANE_LIMIT, MIN_CLAMP, RESOLUTION, compare, exact};
@@ -24,7 +24,7 @@ const ROOM_ROUNDING: f64 = 1.0 / 1024.0;
 
 /// Variance of the noise that rounding a continuous Gaussian to integers may take: see
 /// [`Release::continuous`].
-const ROUNDED: f64 = 4.0;
+const DISCRETISATION_VARIANCE: f64 = 4.0;
 
 /// A release and everything that follows from its [`ReleaseParameters`]. Only `+ - * /` and square
 /// roots are used, so that every party derives the same bits.
@@ -35,7 +35,7 @@ pub struct Release {
     /// The parameters from which the release is derived.
     pub parameters: ReleaseParameters,
     /// Integer units per real unit: `s = 100 sqrt(d) / C`, or less where that leaves no
-    /// [`room`](ReleaseParameters::room); in compact encoding `resolution sqrt(d) / C`, in exact encoding the
+    /// [`capacity`](ReleaseParameters::room); in compact encoding `resolution sqrt(d) / C`, in exact encoding the
     /// steps of the [`Grid`](super::Grid).
     pub scale: f64,
     /// Integer units per unit counted, `s_b = 2 r s C`, in the last coordinate, where a unit within
@@ -67,7 +67,7 @@ pub struct Release {
 impl Release {
     /// Derives a release.
     ///
-    /// A coarser scale, where [`room`](ReleaseParameters::room) asks for it, adds noise in real units, because a
+    /// A coarser scale, where [`capacity`](ReleaseParameters::room) asks for it, adds noise in real units, because a
     /// rounding weighs more: `D / s = C (1 + eta) + sqrt(d) / s`. The privacy cost is unchanged.
     ///
     /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta) max_units_per_node`) and of the
@@ -93,25 +93,28 @@ impl Release {
             return exact::derive(parameters);
         }
         let resolution = parameters.compact.map_or(RESOLUTION, |c| c.resolution);
-        let usual = Self::at(resolution, parameters)?;
+        let usual = Self::derive_at_resolution(resolution, parameters)?;
         match parameters.room {
-            Some(room) if !usual.holds(room) => {
+            Some(room) if !usual.has_room_for(room) => {
                 // At a coarser scale the noise takes no more of a lane, so the clamp is at least what it is here. Two
                 // units are for rounding.
                 let taken = usual.scale * room * (1.0 + ROOM_ROUNDING);
-                Self::at(resolution * (usual.clamp as f64 - 2.0) / taken, parameters)
+                Self::derive_at_resolution(
+                    resolution * (usual.clamp as f64 - 2.0) / taken,
+                    parameters,
+                )
             }
             _ => Ok(usual),
         }
     }
 
     /// Whether a node's coordinate can reach this value, in real units, without being clamped.
-    pub fn holds(&self, coordinate: f64) -> bool {
+    pub fn has_room_for(&self, coordinate: f64) -> bool {
         self.clamp as f64 >= self.scale * coordinate
     }
 
     /// Derives a release with `resolution` integer units per root-mean-square coordinate of a clipped unit.
-    fn at(resolution: f64, p: &ReleaseParameters) -> Result<Self, DpError> {
+    fn derive_at_resolution(resolution: f64, p: &ReleaseParameters) -> Result<Self, DpError> {
         let honest_survivors = p.honest_survivors()?;
         let eta = p.effective_float_error()?;
         let (root_d, n) = ((p.dimension as f64).sqrt(), f64::from(p.cohort));
@@ -126,27 +129,27 @@ impl Release {
         };
         let count = count_scale.map_or(0.0, |s| s / 2.0);
         let joint = (one_unit * one_unit + count * count).sqrt() * (1.0 + SLACK);
-        let certain = (joint + rounding) * (1.0 + SLACK);
+        let worst_case = (joint + rounding) * (1.0 + SLACK);
         let sensitivity = match p.compact {
             // Floating-point error in the product changes the input of stochastic rounding, so it is added first.
             Some(_) => {
                 let product = root_d * 2.0_f64.powi(-20);
-                certain.min(rounded_distance(joint + product, p.dimension as f64))
+                worst_case.min(rounded_distance(joint + product, p.dimension as f64))
             }
-            None => certain,
+            None => worst_case,
         };
         let share = p.noise_multiplier * sensitivity / f64::from(honest_survivors).sqrt();
         let sigma_local = (share * (1.0 + SLACK)).max(MIN_SIGMA_LOCAL);
         let noise_tail = kappa(p.dimension) * p.largest_share(sigma_local) * n.sqrt();
-        let adding = if p.apart { 1 } else { p.cohort };
-        let largest = ((LANE_LIMIT - noise_tail) / f64::from(adding)).floor();
-        let least = min_clamp(p, resolution);
-        if largest < least {
-            let (clamp, needed) = (largest as i64, least as i64);
+        let contributors = if p.apart { 1 } else { p.cohort };
+        let largest = ((LANE_LIMIT - noise_tail) / f64::from(contributors)).floor();
+        let lowest_clamp = min_clamp(p, resolution);
+        if largest < lowest_clamp {
+            let (clamp, needed) = (largest as i64, lowest_clamp as i64);
             return Err(DpError::LanesOverflow { cohort: p.cohort, clamp, needed });
         }
-        let reachable = reachable(p, one_unit, count_scale).ceil();
-        let clamp = largest.min(reachable).max(least) as i64;
+        let reachable = max_coordinate(p, one_unit, count_scale).ceil();
+        let clamp = largest.min(reachable).max(lowest_clamp) as i64;
         Ok(Self {
             parameters: p.clone(),
             scale,
@@ -157,7 +160,7 @@ impl Release {
             clamp,
             tau: discrete_sum_tau(sigma_local, honest_survivors),
             noise_tail,
-            lane_bits: lane_bits(adding, clamp, noise_tail),
+            lane_bits: lane_bits(contributors, clamp, noise_tail),
         })
     }
 
@@ -220,8 +223,8 @@ impl Release {
     /// If `honest` is 0, or the fields were changed to invalid values.
     pub fn continuous_with(&self, honest: u16) -> Result<SampledNoise, DpError> {
         let variance = self.sigma_local * self.sigma_local * f64::from(honest);
-        let kept = (1.0 - ROUNDED / variance).sqrt() * (1.0 - SLACK);
-        let noise_multiplier = self.noise_multiplier_with(honest)? * kept;
+        let retained = (1.0 - DISCRETISATION_VARIANCE / variance).sqrt() * (1.0 - SLACK);
+        let noise_multiplier = self.noise_multiplier_with(honest)? * retained;
         Ok(SampledNoise { sampling_rate: self.parameters.sampling_rate, noise_multiplier })
     }
 
@@ -274,15 +277,15 @@ impl TryFrom<Stated> for Release {
 
 /// Returns the largest value that a coordinate of a node's sum can reach before noise, in integer units, allowing for
 /// at least the required `room`. `one_unit` is the largest contribution of a clipped unit.
-fn reachable(p: &ReleaseParameters, one_unit: f64, count_scale: Option<f64>) -> f64 {
+fn max_coordinate(p: &ReleaseParameters, one_unit: f64, count_scale: Option<f64>) -> f64 {
     let room = p.room.map_or(0.0, |room| room / p.clip_norm);
     let units = room.max(p.max_units_per_node as f64);
     if p.compact.is_none() {
         return one_unit * units + 1.0;
     }
-    let sampled = units.min(sampled_at_most(p.sampling_rate * units));
-    let turned = p.dimension - usize::from(count_scale.is_some());
-    let block = Rotation::block(turned) as f64;
+    let sampled = units.min(sample_size_bound(p.sampling_rate * units));
+    let rotated = p.dimension - usize::from(count_scale.is_some());
+    let block = Rotation::block_size(rotated) as f64;
     let spread = kappa(p.dimension) / block.sqrt();
     // A count lies in one coordinate.
     let count = count_scale.map_or(0.0, |s| s / 2.0);

@@ -114,7 +114,7 @@ impl Calibration {
     /// The calibration of a valid job; `None` if it has no such rounds.
     pub(crate) fn from_job(spec: &JobSpec) -> Option<Self> {
         let rounds = Some(spec.training.calibration_rounds).filter(|rounds| *rounds > 0)?;
-        let (response, output_layer) = supported(spec).ok()?;
+        let (response, output_layer) = check_support(spec).ok()?;
         Some(Self { response, first_round: spec.training.fitting_rounds(), rounds, output_layer })
     }
 
@@ -162,13 +162,13 @@ impl Calibration {
         let Some(statistic) = self.statistic(training_round, state) else { return };
         let mut fit = self.fit(training_round, state);
         fit.update(statistic, sums, noise);
-        self.keep(&fit, training_round, state);
+        self.store_or_apply(&fit, training_round, state);
     }
 
     /// Skips an empty training round.
     pub(crate) fn skip(&self, training_round: u32, state: &mut ModelState) {
         if self.has_totals(training_round, state) {
-            self.keep(&self.fit(training_round, state), training_round, state);
+            self.store_or_apply(&self.fit(training_round, state), training_round, state);
         } else if training_round >= self.first_round {
             state.momentum.fill(0.0);
         }
@@ -180,7 +180,7 @@ impl Calibration {
     }
 
     /// Stores the fit for the next round, or folds it into the model after the last.
-    fn keep(&self, fit: &Fit, training_round: u32, state: &mut ModelState) {
+    fn store_or_apply(&self, fit: &Fit, training_round: u32, state: &mut ModelState) {
         state.momentum.fill(0.0);
         if training_round + 1 == self.first_round + self.rounds {
             self.output_layer.adjust(&fit.adjustment(), &mut state.parameters);
@@ -218,7 +218,7 @@ pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
         .and_then(|()| model.validate_for(data))
         .is_ok();
     match spec.training.rounds {
-        _ if attributes || !is_valid || supported(spec).is_err() => 0,
+        _ if attributes || !is_valid || check_support(spec).is_err() => 0,
         ..12 => 0,
         rounds => (rounds / 8).clamp(3, MAX_DEFAULT_ROUNDS),
     }
@@ -230,16 +230,16 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     let mut found = Mistakes::default();
     if rounds > 0 {
         let in_range = (MIN_ROUNDS..spec.training.rounds).contains(&rounds);
-        found.unless(in_range, field, "must be 0, or at least 2 and fewer than training.rounds");
-        if let Err(reason) = supported(spec) {
-            found.say(field, format!("{reason}: set it to 0"));
+        found.require(in_range, field, "must be 0, or at least 2 and fewer than training.rounds");
+        if let Err(reason) = check_support(spec) {
+            found.report(field, format!("{reason}: set it to 0"));
         }
     }
-    found.end()
+    found.into_result()
 }
 
 /// Returns the response type and output layer to recalibrate, or the reason why the job does not support it.
-fn supported(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
+fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
     let (privacy, training) = (&spec.privacy, &spec.training);
     if !privacy.mode.is_private() {
         return Err("mode \"none\" does not clip gradients enough to need a recalibration");

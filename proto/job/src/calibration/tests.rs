@@ -7,7 +7,7 @@ use crate::family::trees::tests::text;
 use crate::version::Version;
 
 fn trees(more: &str) -> JobSpec {
-    JobSpec::from_toml(&format!("{}\n{more}", text())).unwrap().settled(&[1000; 5])
+    JobSpec::from_toml(&format!("{}\n{more}", text())).unwrap().with_resolved_defaults(&[1000; 5])
 }
 
 fn network(more: &str) -> String {
@@ -16,9 +16,11 @@ fn network(more: &str) -> String {
 
 #[test]
 fn a_private_job_with_defaults_ends_with_calibration_rounds() {
-    for spec in [trees(""), JobSpec::from_toml(&network("")).unwrap().settled(&[1000; 5])] {
+    for spec in
+        [trees(""), JobSpec::from_toml(&network("")).unwrap().with_resolved_defaults(&[1000; 5])]
+    {
         assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 12));
-        assert_eq!(Version::least_for(&spec), Version::THIRTEEN);
+        assert_eq!(Version::minimum_for(&spec), Version::THIRTEEN);
         let calibration = Calibration::from_job(&spec).unwrap();
         let letter = |round| match calibration.scheduled_statistic(round) {
             None => '-',
@@ -44,7 +46,7 @@ fn calibration_rounds_cost_what_training_rounds_cost() {
 #[test]
 fn lanes_hold_the_totals_of_a_large_table() {
     let plan = Plan::expected(&trees(""), &[5_000_000; 5], false).unwrap();
-    assert!(plan.main().release().unwrap().holds(5e6));
+    assert!(plan.main().release().unwrap().has_room_for(5e6));
 }
 
 #[test]
@@ -54,7 +56,7 @@ fn tuned_jobs_and_older_agencies_get_none() {
     for text in [text(), network("")] {
         let mut spec = JobSpec::from_toml(&text).unwrap();
         spec.limit_defaults_to(12);
-        let spec = spec.settled(&[1000; 5]);
+        let spec = spec.with_resolved_defaults(&[1000; 5]);
         assert!(Version::known_for(&spec, &[1000; 5], false, 12) <= Version::TWELVE);
         let file = spec.to_full_toml().unwrap();
         assert!(
@@ -69,7 +71,7 @@ fn tuned_jobs_and_older_agencies_get_none() {
 #[test]
 fn a_network_without_them_gets_a_wider_clip_norm() {
     let stopping = network("[evaluation]\nevery = 10\nkeep = \"best\"");
-    let spec = JobSpec::from_toml(&stopping).unwrap().settled(&[1000; 5]);
+    let spec = JobSpec::from_toml(&stopping).unwrap().with_resolved_defaults(&[1000; 5]);
     assert_eq!((spec.training.calibration_rounds, spec.privacy.clip_norm), (0, 4.0));
 }
 

@@ -20,7 +20,7 @@ pub const MAX_CARD_BYTES: usize = 128 * 1024;
 const MAX_TITLE_CHARS: usize = 120;
 
 /// Maximum characters in a description or other free text.
-pub(super) const MAX_WORDS_CHARS: usize = 2000;
+pub(super) const MAX_DESCRIPTION_CHARS: usize = 2000;
 
 /// Maximum number of keywords, and maximum characters in each.
 const MAX_KEYWORDS: (usize, usize) = (50, 64);
@@ -62,7 +62,7 @@ pub struct DatasetCard {
     /// Registration details that the node fills in; not allowed in the card file.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
-    pub facts: Facts,
+    pub facts: RegistrationFacts,
 }
 
 /// The contact for questions about a dataset.
@@ -78,7 +78,7 @@ pub struct Contact {
 /// The details that a node adds to a card from the dataset's registration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Facts {
+pub struct RegistrationFacts {
     /// The agency.
     pub agency: String,
     /// The dataset's name.
@@ -98,23 +98,23 @@ impl DatasetCard {
     ///
     /// # Errors
     /// All mistakes in the file, with a suggestion for each unknown key.
-    pub fn from_toml(text: &str, facts: Facts) -> Result<Self, CardError> {
+    pub fn from_toml(text: &str, facts: RegistrationFacts) -> Result<Self, CardError> {
         let (card, mut found) = match tributary_settings::via_json::parse::<Self>(text) {
             Ok(card) => (Some(card), Mistakes::default()),
-            Err(SettingsError { mistakes, mut rest }) => {
+            Err(SettingsError { mistakes, repaired: mut rest }) => {
                 fill_gaps(&mut rest);
                 (
                     tributary_settings::via_json::from_table::<Self>(&rest).ok(),
-                    Mistakes::of(mistakes),
+                    Mistakes::new(mistakes),
                 )
             }
         };
         if let Some(card) = &card {
-            card.look(&mut found);
+            card.collect_mistakes(&mut found);
             let problem = "is filled in by the program: leave it out";
-            found.unless(is_default(&card.facts), "facts", problem);
+            found.require(is_default(&card.facts), "facts", problem);
         }
-        CardError::end("card", found)?;
+        CardError::ensure_none("card", found)?;
         let card = card.ok_or_else(|| CardError::new("card", "the file", "cannot be read"))?;
         let card = Self { facts, ..card };
         card.facts.check()?;
@@ -127,7 +127,7 @@ impl DatasetCard {
     /// # Errors
     /// If it cannot be expressed in TOML.
     pub fn to_toml(&self) -> Result<String, CardError> {
-        let own = Self { facts: Facts::default(), ..self.clone() };
+        let own = Self { facts: RegistrationFacts::default(), ..self.clone() };
         toml::to_string(&own).map_err(|error| CardError::new("card", "the card", error.to_string()))
     }
 
@@ -156,55 +156,55 @@ impl DatasetCard {
             return Err(CardError::new("card", "the card", "not in canonical form"));
         }
         let mut found = Mistakes::default();
-        card.look(&mut found);
-        CardError::end("card", found)?;
+        card.collect_mistakes(&mut found);
+        CardError::ensure_none("card", found)?;
         card.facts.check()?;
         Ok(card)
     }
 
     /// Collects all mistakes in the user-written fields.
-    fn look(&self, found: &mut Mistakes) {
-        said(found, "title", &self.title, MAX_TITLE_CHARS);
-        said(found, "description", &self.description, MAX_WORDS_CHARS);
+    fn collect_mistakes(&self, found: &mut Mistakes) {
+        check_required_line(found, "title", &self.title, MAX_TITLE_CHARS);
+        check_required_line(found, "description", &self.description, MAX_DESCRIPTION_CHARS);
         for (field, text) in [
             ("collected", &self.collected),
             ("changed", &self.changed),
             ("limits", &self.limits),
             ("marking", &self.marking),
         ] {
-            found.check(check_line(field, text, MAX_WORDS_CHARS));
+            found.check(check_line(field, text, MAX_DESCRIPTION_CHARS));
         }
-        let (most, longest) = MAX_KEYWORDS;
-        found.unless(self.keywords.len() <= most, "keywords", "at most 50");
-        for keyword in self.keywords.iter().take(most) {
-            said(found, "keywords", keyword, longest);
+        let (limit, max_chars) = MAX_KEYWORDS;
+        found.require(self.keywords.len() <= limit, "keywords", "at most 50");
+        for keyword in self.keywords.iter().take(limit) {
+            check_required_line(found, "keywords", keyword, max_chars);
         }
         let days = self.period.len() <= 2 && self.period.iter().all(|day| is_day(day));
         let in_order = self.period.is_sorted();
         let problem = "the first day and the last one, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; \
                        only the first one if records are still added";
-        found.unless(days && in_order, "period", problem);
-        said(found, "contact.name", &self.contact.name, MAX_TITLE_CHARS);
+        found.require(days && in_order, "period", problem);
+        check_required_line(found, "contact.name", &self.contact.name, MAX_TITLE_CHARS);
         let problem = "an address like data@nih.example";
-        found.unless(is_email(&self.contact.email), "contact.email", problem);
-        self.terms.look(found);
-        found.unless(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
+        found.require(is_email(&self.contact.email), "contact.email", problem);
+        self.terms.collect_mistakes(found);
+        found.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
         for (name, column) in self.columns.iter().take(MAX_COLUMNS) {
-            column.look(name, found);
+            column.collect_mistakes(name, found);
         }
     }
 }
 
-impl Facts {
+impl RegistrationFacts {
     fn check(&self) -> Result<(), CardError> {
         let mut found = Mistakes::default();
         found.check(check_name("facts.agency", &self.agency));
         found.check(check_name("facts.dataset", &self.dataset));
         found.check(check_name("facts.unit", &self.unit));
-        found.unless(self.records > 0, "facts.records", "at least 1");
-        found.unless(self.version > 0, "facts.version", "at least 1");
-        found.unless(is_day(&self.date), "facts.date", "a day, YYYY-MM-DD");
-        CardError::end("card", found)
+        found.require(self.records > 0, "facts.records", "at least 1");
+        found.require(self.version > 0, "facts.version", "at least 1");
+        found.require(is_day(&self.date), "facts.date", "a day, YYYY-MM-DD");
+        CardError::ensure_none("card", found)
     }
 }
 
@@ -214,9 +214,9 @@ pub fn card_digest(canonical: &[u8]) -> Digest {
 }
 
 /// Checks that a text is a non-empty printable line within the length limit.
-pub(super) fn said(found: &mut Mistakes, field: &str, text: &str, most: usize) {
-    if found.check(check_line(field, text, most)) {
-        found.unless(!text.trim().is_empty(), field, "is empty");
+pub(super) fn check_required_line(found: &mut Mistakes, field: &str, text: &str, limit: usize) {
+    if found.check(check_line(field, text, limit)) {
+        found.require(!text.trim().is_empty(), field, "is empty");
     }
 }
 

@@ -5,7 +5,7 @@ use super::DatasetCard;
 impl DatasetCard {
     /// Returns the user-written fields other than title and columns, as (label, text). Texts may be empty.
     #[must_use]
-    pub fn in_words(&self) -> Vec<(&'static str, String)> {
+    pub fn display_fields(&self) -> Vec<(&'static str, String)> {
         let period = match self.period.as_slice() {
             [first] => format!("from {first}"),
             days => days.join(" to "),
@@ -19,7 +19,7 @@ impl DatasetCard {
             ("changed", self.changed.clone()),
             ("limits", self.limits.clone()),
             ("marking", self.marking.clone()),
-            ("terms", format!("{}: {}", codes.join(" "), self.terms.words())),
+            ("terms", format!("{}: {}", codes.join(" "), self.terms.describe())),
             ("contact", format!("{}, {}", self.contact.name, self.contact.email)),
         ]
     }

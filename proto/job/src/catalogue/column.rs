@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use tributary_value::calendar::Moment;
 
-use super::card::{is_day, said};
+use super::card::{check_required_line, is_day};
 use crate::spec::{Mistakes, check_line};
 
 /// Maximum number of columns in a card.
@@ -24,7 +24,7 @@ const MAX_ABOUT_CHARS: usize = 500;
 const MAX_UNIT_CHARS: usize = 32;
 
 /// Maximum number of values that [`ColumnCard::range`] lists.
-const SHOWN: usize = 5;
+const MAX_SHOWN_VALUES: usize = 5;
 
 /// One column: a number, a date, a category or hidden. With none of these, the column has only a description.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -96,40 +96,40 @@ impl ColumnCard {
             return format!("{min} to {max}{with}");
         }
         let Some(CategoryCard { values }) = &self.category else { return String::new() };
-        let shown: Vec<&str> = values.iter().take(SHOWN).map(String::as_str).collect();
-        match values.len().saturating_sub(SHOWN) {
+        let shown: Vec<&str> = values.iter().take(MAX_SHOWN_VALUES).map(String::as_str).collect();
+        match values.len().saturating_sub(MAX_SHOWN_VALUES) {
             0 => shown.join(", "),
             more => format!("{} and {more} more", shown.join(", ")),
         }
     }
 
-    pub(super) fn look(&self, name: &str, found: &mut Mistakes) {
+    pub(super) fn collect_mistakes(&self, name: &str, found: &mut Mistakes) {
         let field = |part: &str| format!("columns.{name}{part}");
-        said(found, "columns", name, MAX_NAME_CHARS);
+        check_required_line(found, "columns", name, MAX_NAME_CHARS);
         found.check(check_line(&field(".about"), &self.about, MAX_ABOUT_CHARS));
         let kinds =
             [self.number.is_some(), self.date.is_some(), self.category.is_some(), self.hidden];
         let one = kinds.into_iter().filter(|kind| *kind).count() <= 1;
-        found.unless(one, &field(""), "one of number, date, category and hidden, or none of them");
+        found.require(one, &field(""), "one of number, date, category and hidden, or none of them");
         if let Some(NumberCard { min, max, unit }) = &self.number {
-            let fine = min.is_finite() && max.is_finite() && min < max;
-            found.unless(fine, &field(".number"), "min must be less than max, both finite");
+            let is_valid = min.is_finite() && max.is_finite() && min < max;
+            found.require(is_valid, &field(".number"), "min must be less than max, both finite");
             found.check(check_line(&field(".number.unit"), unit, MAX_UNIT_CHARS));
         }
         if let Some(date) = &self.date {
             let problem = "min and max are days such as \"2013-01-31\", the earlier one first";
-            found.unless(date.days().is_some(), &field(".date"), problem);
+            found.require(date.days().is_some(), &field(".date"), problem);
         }
         if let Some(CategoryCard { values }) = &self.category {
             let field = field(".category.values");
-            let fine = (1..=MAX_VALUES).contains(&values.len());
-            found.unless(fine, &field, "between 1 and 1000");
+            let is_valid = (1..=MAX_VALUES).contains(&values.len());
+            found.require(is_valid, &field, "between 1 and 1000");
             for value in values.iter().take(MAX_VALUES) {
-                said(found, &field, value, MAX_NAME_CHARS);
+                check_required_line(found, &field, value, MAX_NAME_CHARS);
             }
             let distinct: std::collections::BTreeSet<&str> =
                 values.iter().map(|value| value.trim()).collect();
-            found.unless(distinct.len() == values.len(), &field, "values must be distinct");
+            found.require(distinct.len() == values.len(), &field, "values must be distinct");
         }
     }
 }

@@ -13,13 +13,13 @@ pub(super) struct ColumnNames {
     /// The names, normalised by [`fold`].
     keys: BTreeSet<String>,
     /// The numeric suffixes of numbered names, by prefix.
-    numbers: BTreeMap<String, Numbers>,
+    numbers: BTreeMap<String, Suffixes>,
 }
 
 /// The numeric suffixes that occur after one prefix.
 #[derive(Debug, Default)]
-struct Numbers {
-    least: u32,
+struct Suffixes {
+    smallest: u32,
     /// Number of consecutive suffixes starting at 0.
     from_zero: u32,
 }
@@ -36,8 +36,8 @@ impl ColumnNames {
             numbers.sort_unstable();
             let from_zero = (0..).zip(&numbers).take_while(|(at, number)| at == *number).count();
             let from_zero = u32::try_from(from_zero).unwrap_or(u32::MAX);
-            let least = numbers.first().copied().unwrap_or(u32::MAX);
-            (name.to_owned(), Numbers { least, from_zero })
+            let smallest = numbers.first().copied().unwrap_or(u32::MAX);
+            (name.to_owned(), Suffixes { smallest, from_zero })
         });
         let numbers = numbers.collect();
         Self { keys, numbers }
@@ -45,17 +45,17 @@ impl ColumnNames {
 
     /// Whether the set contains any column of `read`.
     pub(super) fn has_any_of(&self, read: &ColumnRead<'_>) -> bool {
-        match read.numbers() {
+        match read.block() {
             None => self.keys.contains(&read.key()),
             Some((name, count)) => {
-                self.numbers.get(&name).is_some_and(|numbers| numbers.least < count)
+                self.numbers.get(&name).is_some_and(|numbers| numbers.smallest < count)
             }
         }
     }
 
     /// Whether the set contains all columns of `read`.
     pub(super) fn has_all_of(&self, read: &ColumnRead<'_>) -> bool {
-        match read.numbers() {
+        match read.block() {
             None => self.keys.contains(&read.key()),
             Some((name, count)) => {
                 self.numbers.get(&name).map_or(0, |numbers| numbers.from_zero) >= count

@@ -126,11 +126,11 @@ impl Limits {
         if self.project_required && spec.project.is_none() {
             add("project_required", "every job has to be in a project (--project)".to_owned());
         }
-        let (mode, family) = (spec.privacy.mode.name(), spec.model.policy_word());
+        let (mode, family) = (spec.privacy.mode.name(), spec.model.policy_name());
         if !lists(&self.modes, mode) {
             add("modes", format!("mode {mode} is not allowed, {}", only(&self.modes)));
         }
-        if !spec.is_question() && !lists(&self.model_families, family) {
+        if !spec.is_query() && !lists(&self.model_families, family) {
             let allowed = only(&self.model_families);
             add("model_families", format!("model family {family} is not allowed, {allowed}"));
         }
@@ -152,7 +152,12 @@ impl Limits {
         let sums = if spec.query.is_some() { plan.main().vector_len } else { 0 };
         for (key, what, needed, allowed) in [
             ("max_rounds", "secure rounds", u64::from(plan.rounds), u64::from(self.max_rounds)),
-            ("max_parameters", "parameters", plan.whole().total() as u64, self.max_parameters),
+            (
+                "max_parameters",
+                "parameters",
+                plan.full_layout().total() as u64,
+                self.max_parameters,
+            ),
             ("max_local_epochs", "local epochs", local_epochs.into(), self.max_local_epochs.into()),
             ("max_cells", "sums", sums.into(), self.max_cells.into()),
         ] {

@@ -6,29 +6,29 @@
 mod card;
 mod card_text;
 mod column;
+mod column_access;
 mod column_names;
 mod fit;
 mod limits;
-mod shown;
 mod study;
 mod terms;
 #[cfg(test)]
 mod tests;
 
 use crate::spec::Mistakes;
-use tributary_settings::{Mistake, lines};
+use tributary_settings::{Mistake, format_mistakes};
 
-pub use card::{Contact, DatasetCard, Facts, MAX_CARD_BYTES, card_digest};
+pub use card::{Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest};
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
+pub use column_access::UnpublishedColumns;
 pub use fit::{Fit, InheritedTerms, fit};
 pub use limits::{Budget, Limits, Remaining, Violation, is_word};
-pub use shown::Unshown;
-pub use study::{Asked, Research, Study, study_digest};
-pub use terms::{Terms, Use};
+pub use study::{Research, Study, StudyRequester, study_digest};
+pub use terms::{Terms, UseTerm};
 
 /// All validation errors of a dataset card or study.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: {}", lines(.mistakes))]
+#[error("{what}: {}", format_mistakes(.mistakes))]
 pub struct CardError {
     /// The document type: `card` or `study`.
     what: &'static str,
@@ -38,21 +38,24 @@ pub struct CardError {
 
 impl CardError {
     fn new(what: &'static str, field: &str, problem: impl Into<String>) -> Self {
-        Self::of(what, vec![Mistake { field: field.to_owned(), problem: problem.into() }])
+        Self::from_mistakes(
+            what,
+            vec![Mistake { field: field.to_owned(), problem: problem.into() }],
+        )
     }
 
     /// Creates a dataset card error from at least one mistake.
     #[must_use]
-    pub fn of_card(mistakes: Vec<Mistake>) -> Self {
-        Self::of("card", mistakes)
+    pub fn from_card_mistakes(mistakes: Vec<Mistake>) -> Self {
+        Self::from_mistakes("card", mistakes)
     }
 
-    fn of(what: &'static str, mistakes: Vec<Mistake>) -> Self {
+    fn from_mistakes(what: &'static str, mistakes: Vec<Mistake>) -> Self {
         Self { what, mistakes }
     }
 
     /// Returns an error if any mistake was collected.
-    fn end(what: &'static str, found: Mistakes) -> Result<(), Self> {
-        found.end().map_err(|error| Self::of(what, error.mistakes()))
+    fn ensure_none(what: &'static str, found: Mistakes) -> Result<(), Self> {
+        found.into_result().map_err(|error| Self::from_mistakes(what, error.mistakes()))
     }
 }

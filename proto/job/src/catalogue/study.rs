@@ -13,7 +13,7 @@ use tributary_ledger::canonical_json;
 use tributary_secagg::Digest;
 
 use super::CardError;
-use super::card::{MAX_WORDS_CHARS, is_day, said};
+use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_day};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use crate::Operation;
 use crate::serde_defaults::is_default;
@@ -27,7 +27,7 @@ const MAX_AGENCIES: usize = 1000;
 const MAX_TITLE_CHARS: usize = 120;
 
 /// Maximum epsilon; larger values give no meaningful guarantee.
-const MOST_EPSILON: f64 = 100.0;
+const MAX_EPSILON: f64 = 100.0;
 
 /// A study.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -73,13 +73,13 @@ pub struct Study {
     /// The requester and date, filled in by the aggregator. Not allowed in a study file.
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
-    pub asked: Asked,
+    pub asked: StudyRequester,
 }
 
 /// The requester and submission date of a study.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Asked {
+pub struct StudyRequester {
     /// Role and name, as in `researcher/ada`, or `local` for a command on the aggregator's host.
     pub by: String,
     /// The date, `YYYY-MM-DD`.
@@ -106,20 +106,21 @@ impl Study {
     ///
     /// # Errors
     /// All mistakes of the file.
-    pub fn from_toml(text: &str, asked: Asked) -> Result<Self, CardError> {
+    pub fn from_toml(text: &str, asked: StudyRequester) -> Result<Self, CardError> {
         let study = tributary_settings::via_json::parse::<Self>(text);
-        let study =
-            study.map_err(|SettingsError { mistakes, .. }| CardError::of("study", mistakes))?;
+        let study = study.map_err(|SettingsError { mistakes, .. }| {
+            CardError::from_mistakes("study", mistakes)
+        })?;
         let mut found = Mistakes::default();
-        found.unless(
+        found.require(
             is_default(&study.asked),
             "asked",
             "is filled in by the program: leave it out",
         );
-        found.unless(!study.charter, "charter", "is reserved for the program: leave it out");
+        found.require(!study.charter, "charter", "is reserved for the program: leave it out");
         let study = Self { asked, ..study };
-        study.look(&mut found);
-        CardError::end("study", found)?;
+        study.collect_mistakes(&mut found);
+        CardError::ensure_none("study", found)?;
         Ok(study)
     }
 
@@ -143,20 +144,20 @@ impl Study {
             return Err(refuse("not in canonical form".to_owned()));
         }
         let mut found = Mistakes::default();
-        study.look(&mut found);
-        CardError::end("study", found)?;
+        study.collect_mistakes(&mut found);
+        CardError::ensure_none("study", found)?;
         Ok(study)
     }
 
     /// Returns the project's name if this is a charter.
     #[must_use]
-    pub fn charter_of(&self) -> Option<&str> {
+    pub fn charter_project(&self) -> Option<&str> {
         self.project.as_deref().filter(|_| self.charter)
     }
 
     /// Returns the noun for messages: `study` or `project`.
     #[must_use]
-    pub fn word(&self) -> &'static str {
+    pub fn noun(&self) -> &'static str {
         if self.charter { "project" } else { "study" }
     }
 
@@ -177,33 +178,33 @@ impl Study {
         }
     }
 
-    fn look(&self, found: &mut Mistakes) {
-        said(found, "title", &self.title, MAX_TITLE_CHARS);
-        said(found, "purpose", &self.purpose, MAX_WORDS_CHARS);
+    fn collect_mistakes(&self, found: &mut Mistakes) {
+        check_required_line(found, "title", &self.title, MAX_TITLE_CHARS);
+        check_required_line(found, "purpose", &self.purpose, MAX_DESCRIPTION_CHARS);
         found.check(check_name("dataset", &self.dataset));
         match &self.project {
             Some(project) => _ = found.check(check_name("project", project)),
-            None => found.unless(!self.charter, "project", "is required in a charter"),
+            None => found.require(!self.charter, "project", "is required in a charter"),
         }
-        found.unless(self.agencies.len() <= MAX_AGENCIES, "agencies", "at most 1000");
+        found.require(self.agencies.len() <= MAX_AGENCIES, "agencies", "at most 1000");
         for agency in self.agencies.iter().take(MAX_AGENCIES) {
             found.check(check_name("agencies", agency));
         }
-        found.unless(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
+        found.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 500");
         for column in self.columns.iter().take(MAX_COLUMNS) {
-            said(found, "columns", column, MAX_NAME_CHARS);
+            check_required_line(found, "columns", column, MAX_NAME_CHARS);
         }
         let problem = "general, health, disease:MONDO:0005148 (with the number of the disease), ancestry or methods";
-        found.unless(self.kind().is_some(), "research", problem);
+        found.require(self.kind().is_some(), "research", problem);
         found.check(check_line("ethics", &self.ethics, MAX_TITLE_CHARS));
-        found.unless(!self.operations.is_empty(), "operations", "at least one");
-        let fine = self.epsilon > 0.0 && self.epsilon <= MOST_EPSILON;
-        found.unless(fine, "epsilon", "above 0 and at most 100");
-        found.unless(is_day(&self.until), "until", "a day, YYYY-MM-DD");
-        said(found, "asked.by", &self.asked.by, MAX_TITLE_CHARS);
-        found.unless(is_day(&self.asked.on), "asked.on", "a day, YYYY-MM-DD");
+        found.require(!self.operations.is_empty(), "operations", "at least one");
+        let is_valid = self.epsilon > 0.0 && self.epsilon <= MAX_EPSILON;
+        found.require(is_valid, "epsilon", "above 0 and at most 100");
+        found.require(is_day(&self.until), "until", "a day, YYYY-MM-DD");
+        check_required_line(found, "asked.by", &self.asked.by, MAX_TITLE_CHARS);
+        found.require(is_day(&self.asked.on), "asked.on", "a day, YYYY-MM-DD");
         // ISO dates sort lexicographically.
-        found.unless(self.until >= self.asked.on, "until", "is in the past");
+        found.require(self.until >= self.asked.on, "until", "is in the past");
     }
 }
 

@@ -26,7 +26,7 @@ pub struct Terms {
 
 /// One code of a dataset's terms.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Use {
+pub struct UseTerm {
     /// The code as written, such as `TS:12`.
     pub code: String,
     /// Its identifier in the ontology: `DUO:0000025`.
@@ -81,52 +81,52 @@ static MODIFIERS: [Code; 18] = [
 
 impl Terms {
     /// Every code with its meaning, the permission first.
-    pub fn uses(&self) -> Vec<Use> {
+    pub fn uses(&self) -> Vec<UseTerm> {
         let codes = [(&self.permission, &PERMISSIONS[..])].into_iter();
         let codes = codes.chain(self.modifiers.iter().map(|code| (code, &MODIFIERS[..])));
-        codes.filter_map(|(written, known)| meaning(written, known)).collect()
+        codes.filter_map(|(written, known)| look_up_code(written, known)).collect()
     }
 
     /// Describes all terms in one line.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         self.uses().into_iter().map(|one| one.words).collect::<Vec<_>>().join("; ")
     }
 
-    pub(super) fn look(&self, found: &mut Mistakes) {
+    pub(super) fn collect_mistakes(&self, found: &mut Mistakes) {
         check("terms.permission", &self.permission, &PERMISSIONS, found);
         let free = self.permission != "NRES" || self.modifiers.is_empty();
         let problem = "NRES allows no modifiers: use GRU";
-        found.unless(free, "terms.modifiers", problem);
+        found.require(free, "terms.modifiers", problem);
         let mut seen = BTreeSet::new();
         for written in self.modifiers.iter().take(2 * MODIFIERS.len()) {
             check("terms.modifiers", written, &MODIFIERS, found);
-            let new = seen.insert(split(written).0);
-            found.unless(new, "terms.modifiers", "codes must be distinct");
+            let new = seen.insert(split_code(written).0);
+            found.require(new, "terms.modifiers", "codes must be distinct");
         }
     }
 }
 
 /// Splits a code from its optional argument.
-pub(super) fn split(written: &str) -> (&str, Option<&str>) {
+pub(super) fn split_code(written: &str) -> (&str, Option<&str>) {
     match written.split_once(':') {
         Some((code, detail)) => (code, Some(detail)),
         None => (written, None),
     }
 }
 
-fn meaning(written: &str, known: &[Code]) -> Option<Use> {
-    let (code, detail) = split(written);
+fn look_up_code(written: &str, known: &[Code]) -> Option<UseTerm> {
+    let (code, detail) = split_code(written);
     let (_, number, words, kind) = known.iter().find(|(name, ..)| *name == code)?;
     let words = match (kind, detail) {
         (_, None) => (*words).to_owned(),
         (Detail::Months, Some(months)) => format!("for {months} months"),
         (_, Some(detail)) => format!("{words} ({detail})"),
     };
-    Some(Use { code: written.to_owned(), term: format!("DUO:{number:07}"), words })
+    Some(UseTerm { code: written.to_owned(), term: format!("DUO:{number:07}"), words })
 }
 
 fn check(field: &str, written: &str, known: &[Code], found: &mut Mistakes) {
-    let (code, detail) = split(written);
+    let (code, detail) = split_code(written);
     let Some((.., kind)) = known.iter().find(|(name, ..)| *name == code) else {
         let names = || known.iter().map(|(name, ..)| *name);
         let problem = match nearest(code, names()) {
@@ -136,12 +136,12 @@ fn check(field: &str, written: &str, known: &[Code], found: &mut Mistakes) {
                 names().collect::<Vec<_>>().join(", ")
             ),
         };
-        return found.say(field, problem);
+        return found.report(field, problem);
     };
-    let is_number = |text: &str, most: usize| {
-        (1..=most).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())
+    let is_number = |text: &str, max_digits: usize| {
+        (1..=max_digits).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())
     };
-    let (fine, problem) = match kind {
+    let (is_valid, problem) = match kind {
         Detail::None => (detail.is_none(), "takes no argument"),
         Detail::Months => {
             (detail.is_some_and(|d| is_number(d, 4)), "needs a number of months, as in TS:12")
@@ -153,6 +153,6 @@ fn check(field: &str, written: &str, known: &[Code], found: &mut Mistakes) {
         }
         Detail::Words => (detail.is_none_or(|d| !d.trim().is_empty()), "is empty after the colon"),
     };
-    found.unless(fine, field, &format!("{code} {problem}"));
+    found.require(is_valid, field, &format!("{code} {problem}"));
     found.check(check_line(field, detail.unwrap_or_default(), MAX_DETAIL_CHARS));
 }

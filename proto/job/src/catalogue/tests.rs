@@ -28,8 +28,8 @@ category = { values = ["EWR", "JFK", "LGA"] }
 hidden = true
 "#;
 
-fn facts() -> Facts {
-    Facts {
+fn facts() -> RegistrationFacts {
+    RegistrationFacts {
         agency: "nih".into(),
         dataset: "flights".into(),
         records: 26_000,
@@ -65,7 +65,7 @@ fn a_card_is_published_as_it_was_written_and_reads_back() {
     // The card round-trips through TOML, and a change to any field makes it a different card.
     let again = DatasetCard::from_toml(&card.to_toml().unwrap(), facts()).unwrap();
     assert_eq!(again, card);
-    let later = DatasetCard::from_toml(CARD, Facts { version: 4, ..facts() }).unwrap();
+    let later = DatasetCard::from_toml(CARD, RegistrationFacts { version: 4, ..facts() }).unwrap();
     let of = |card: &DatasetCard| card_digest(card.to_canonical().unwrap().as_bytes());
     assert_ne!(of(&later), of(&card));
     assert_ne!(of(&card), tributary_secagg::hash("tributary/job/v1", &[text.as_bytes()]));
@@ -158,12 +158,12 @@ fn every_code_has_a_meaning() {
     let some = terms("DS:MONDO:0005148", &["NCU", "TS:12", "GS:US", "COL"]);
     let words = "research on one disease (MONDO:0005148); no commercial use; for 12 months; only in certain \
                  places (US); together with the agency";
-    assert_eq!(some.words(), words);
+    assert_eq!(some.describe(), words);
     assert_eq!(some.uses()[1].term, "DUO:0000046");
     let refused = |terms: &Terms| {
         let mut found = Mistakes::default();
-        terms.look(&mut found);
-        CardError::end("card", found).err().map(|error| error.to_string())
+        terms.collect_mistakes(&mut found);
+        CardError::ensure_none("card", found).err().map(|error| error.to_string())
     };
     assert_eq!(refused(&some), None);
     assert_eq!(refused(&terms("NRES", &[])), None);

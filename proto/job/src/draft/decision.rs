@@ -113,7 +113,7 @@ impl Question {
 
 /// The lower-case words of a column name or a value. `PatientID` and `patient_id` both give `patient` and `id`.
 #[must_use]
-pub fn words_of(name: &str) -> Vec<String> {
+pub fn split_words(name: &str) -> Vec<String> {
     let letters: Vec<char> = name.chars().collect();
     let mut spaced = String::new();
     for (at, letter) in letters.iter().enumerate() {
@@ -139,9 +139,9 @@ mod tests {
     #[test]
     fn names_are_split_at_separators_capitals_and_digits() {
         for name in ["PatientID", "patient_id", "Patient ID", "patientId", "PATIENT.ID"] {
-            assert_eq!(words_of(name), ["patient", "id"], "{name}");
+            assert_eq!(split_words(name), ["patient", "id"], "{name}");
         }
-        assert_eq!(words_of("IDNumber2"), ["id", "number", "2"]);
+        assert_eq!(split_words("IDNumber2"), ["id", "number", "2"]);
     }
 
     #[test]

@@ -1,32 +1,32 @@
 //! Default time intervals for time-to-event models.
 
 /// Quantiles of the event times that become interval ends. The few latest events are left out.
-const SHARES: [f64; 10] = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.98];
+const QUANTILES: [f64; 10] = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.98];
 
 /// Returns interval ends at quantiles of the unsorted event times. Empty if no event has a positive time.
 #[must_use]
-pub fn between_events(mut times: Vec<f64>) -> Vec<f64> {
+pub fn intervals_from_events(mut times: Vec<f64>) -> Vec<f64> {
     times.retain(|time| time.is_finite() && *time > 0.0);
     times.sort_unstable_by(f64::total_cmp);
     let at = |share: f64| times.get((share * times.len() as f64) as usize).copied();
-    rising(SHARES.into_iter().filter_map(at))
+    round_and_dedup(QUANTILES.into_iter().filter_map(at))
 }
 
 /// Returns interval ends up to the maximum duration. Later intervals are longer, because most events occur early.
 #[must_use]
-pub fn up_to(longest: f64) -> Vec<f64> {
+pub fn intervals_up_to(longest: f64) -> Vec<f64> {
     let ends = (1..=10).map(|at| longest * f64::from(at * at) / 100.0);
-    rising(ends.filter(|end| end.is_finite() && *end > 0.0))
+    round_and_dedup(ends.filter(|end| end.is_finite() && *end > 0.0))
 }
 
 /// Rounds the ends up to two significant digits and removes duplicates.
-fn rising(ends: impl Iterator<Item = f64>) -> Vec<f64> {
-    let mut ends: Vec<f64> = ends.map(rounded).collect();
+fn round_and_dedup(ends: impl Iterator<Item = f64>) -> Vec<f64> {
+    let mut ends: Vec<f64> = ends.map(round_up).collect();
     ends.dedup();
     ends
 }
 
-fn rounded(end: f64) -> f64 {
+fn round_up(end: f64) -> f64 {
     let unit = 10f64.powf(end.log10().floor() - 1.0);
     // 7 times 0.1 is slightly above 0.7, and must not be rounded up further.
     let up = (end / unit - 1e-9).ceil() * unit;
@@ -41,13 +41,19 @@ mod tests {
     fn ends_rise_and_have_few_digits() {
         let times = (1..=1000).map(|at| f64::from(at) / 7.0).collect();
         assert_eq!(
-            between_events(times),
+            intervals_from_events(times),
             [15.0, 29.0, 43.0, 58.0, 72.0, 86.0, 110.0, 120.0, 130.0, 150.0]
         );
         // Whole weeks, nearly all of them the same.
-        assert_eq!(between_events([vec![4.0; 50], vec![0.0, 9.0, 9.0]].concat()), [4.0, 9.0]);
-        assert_eq!(between_events(vec![0.0, -1.0, f64::NAN]), Vec::<f64>::new());
-        assert_eq!(up_to(0.7), [0.007, 0.028, 0.063, 0.12, 0.18, 0.26, 0.35, 0.45, 0.57, 0.7]);
-        assert_eq!(up_to(-1.0), Vec::<f64>::new());
+        assert_eq!(
+            intervals_from_events([vec![4.0; 50], vec![0.0, 9.0, 9.0]].concat()),
+            [4.0, 9.0]
+        );
+        assert_eq!(intervals_from_events(vec![0.0, -1.0, f64::NAN]), Vec::<f64>::new());
+        assert_eq!(
+            intervals_up_to(0.7),
+            [0.007, 0.028, 0.063, 0.12, 0.18, 0.26, 0.35, 0.45, 0.57, 0.7]
+        );
+        assert_eq!(intervals_up_to(-1.0), Vec::<f64>::new());
     }
 }

@@ -3,23 +3,23 @@
 //! Callers fill in a [`Draft`] from a table or from dataset cards; this module reads neither.
 
 mod decision;
+mod defaults;
 mod intervals;
 mod pair;
 mod target;
 mod tuning;
-mod usual;
 
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
 use toml::Value;
 
-pub use self::decision::{Ask, Decision, Question, Topic, words_of};
-pub use self::intervals::{between_events, up_to};
+pub use self::decision::{Ask, Decision, Question, Topic, split_words};
+pub use self::defaults::{default_delta, sanitise_name};
+pub use self::intervals::{intervals_from_events, intervals_up_to};
 pub use self::pair::{class_pair, event_pair, find_value};
 pub use self::target::{Kind, Target};
 pub use self::tuning::{Texts, TuningDraft};
-pub use self::usual::{name_of, usual_delta};
 use crate::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 
 /// The tabular model families that a draft can use. `mlp` supports every label except time to event, and `cox` only
@@ -40,19 +40,19 @@ const MIN_RECORDS_FOR_STOPPING: u64 = 400;
 const MIN_RECORDS_FOR_SHORT_PATIENCE: u64 = 20_000;
 
 /// Line width at which lists are wrapped.
-const WIDTH: usize = 110;
+const MAX_LINE_WIDTH: usize = 110;
 
 /// A target epsilon, or `none` for no differential privacy. The default is 2.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Promise(pub Option<f64>);
+pub struct EpsilonTarget(pub Option<f64>);
 
-impl Default for Promise {
+impl Default for EpsilonTarget {
     fn default() -> Self {
         Self(Some(2.0))
     }
 }
 
-impl FromStr for Promise {
+impl FromStr for EpsilonTarget {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -64,7 +64,7 @@ impl FromStr for Promise {
     }
 }
 
-impl fmt::Display for Promise {
+impl fmt::Display for EpsilonTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(epsilon) => write!(f, "{epsilon}"),
@@ -135,7 +135,7 @@ impl Draft {
         let what: String =
             column.chars().filter(|c| crate::spec::is_printable(*c)).take(200).collect();
         line(format!("description = {}", quoted(&format!("Predicts {what}"))));
-        line(format!("agencies = {}", list(&self.agencies)));
+        line(format!("agencies = {}", list_to_toml(&self.agencies)));
         line(format!("dataset = {}\n", quoted(dataset)));
         line("# Rounds, learning rate, clip norm and the like follow from the model, epsilon and the records.".into());
         line(format!("[model]\n{}\n", self.model()));
@@ -148,7 +148,7 @@ impl Draft {
         }
         line("[data]".into());
         self.target.comment().into_iter().for_each(&mut line);
-        line(format!("label = {}", self.target.written(column)));
+        line(format!("label = {}", self.target.to_toml(column)));
         if let Some(person) = &self.person {
             line(format!("person_column = {}", quoted(person)));
         }
@@ -159,7 +159,7 @@ impl Draft {
             BoundsFrom::Table => format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\""),
         });
         line("features = [".into());
-        self.features.iter().for_each(|feature| line(format!("  {},", written(feature))));
+        self.features.iter().for_each(|feature| line(format!("  {},", feature_to_toml(feature))));
         line("]".into());
         if !self.left_out.is_empty() {
             line("\n# Not read:".into());
@@ -213,7 +213,7 @@ impl Draft {
 }
 
 /// Formats a feature as an inline TOML table.
-fn written(feature: &FeatureSpec) -> String {
+fn feature_to_toml(feature: &FeatureSpec) -> String {
     match feature {
         FeatureSpec::Numeric { column, min, max, transform, .. } => {
             let transform = match transform {
@@ -229,7 +229,7 @@ fn written(feature: &FeatureSpec) -> String {
             format!(
                 "{{ kind = \"category\", column = {}, values = {} }}",
                 quoted(column),
-                list(values)
+                list_to_toml(values)
             )
         }
         FeatureSpec::Block { prefix, count, min, max } => {
@@ -246,15 +246,15 @@ fn quoted(text: &str) -> String {
 }
 
 /// Formats a TOML array of strings, wrapping long lists.
-fn list(texts: &[String]) -> String {
+fn list_to_toml(texts: &[String]) -> String {
     let (mut out, mut width) = ("[".to_owned(), 0);
     for (at, text) in texts.iter().enumerate() {
         let text = quoted(text);
         if at > 0 {
             out += ",";
-            out += if width > WIDTH { "\n    " } else { " " };
+            out += if width > MAX_LINE_WIDTH { "\n    " } else { " " };
         }
-        width = if width > WIDTH { text.len() } else { width + text.len() + 2 };
+        width = if width > MAX_LINE_WIDTH { text.len() } else { width + text.len() + 2 };
         out += &text;
     }
     out + "]"
@@ -270,10 +270,10 @@ mod tests {
         let values = (0..90).map(|at| format!("value \"{at}\"")).collect();
         Draft {
             origin: "From a test.".into(),
-            dataset: name_of("Bad Loans (2019).csv"),
+            dataset: sanitise_name("Bad Loans (2019).csv"),
             agencies: ["a", "b", "c"].map(str::to_owned).to_vec(),
             column: "Wie war's?\u{202e}".into(),
-            target: Target::of_two("no", "yes \\ no"),
+            target: Target::from_two_values("no", "yes \\ no"),
             features: vec![
                 numeric("amount, $"),
                 FeatureSpec::Category { column: "k".into(), values },
@@ -282,7 +282,7 @@ mod tests {
             left_out: vec![("id\n[data]".into(), "an identifier".into())],
             person: None,
             epsilon: Some(1.0),
-            delta: usual_delta(5_000_000),
+            delta: default_delta(5_000_000),
             family: DEFAULT_FAMILY.into(),
             records: 5_000_000,
         }
@@ -316,13 +316,18 @@ mod tests {
 
     #[test]
     fn a_promise_is_a_positive_number_or_none() {
-        assert_eq!(["none", "0.5"].map(str::parse), [Ok(Promise(None)), Ok(Promise(Some(0.5)))]);
-        assert!(["0", "-1", "nan", "much"].iter().all(|text| text.parse::<Promise>().is_err()));
+        assert_eq!(
+            ["none", "0.5"].map(str::parse),
+            [Ok(EpsilonTarget(None)), Ok(EpsilonTarget(Some(0.5)))]
+        );
+        assert!(
+            ["0", "-1", "nan", "much"].iter().all(|text| text.parse::<EpsilonTarget>().is_err())
+        );
     }
 
     #[test]
     fn a_time_to_an_event_has_its_duration_and_intervals() {
-        let event = draft().target.at_time("days, in all", vec![7.0, 30.5]).unwrap();
+        let event = draft().target.with_duration("days, in all", vec![7.0, 30.5]).unwrap();
         for family in ["trees", "cox"] {
             let draft = Draft { target: event.clone(), family: family.into(), ..draft() };
             let job = JobSpec::from_toml(&draft.to_toml().unwrap()).unwrap();
@@ -330,7 +335,9 @@ mod tests {
             assert_eq!(job.model.family().intervals(), [7.0, 30.5], "{family}");
         }
         let network = Draft { target: event, family: "mlp".into(), ..draft() };
-        assert!(network.to_toml().unwrap_err().to_string().contains("does not support time-to-event"));
+        assert!(
+            network.to_toml().unwrap_err().to_string().contains("does not support time-to-event")
+        );
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use tributary_value::matching::ValueIndex;
 
-use super::decision::{Ask, Question, words_of};
-use super::target::{Target, says_yes};
+use super::decision::{Ask, Question, split_words};
+use super::target::{Target, means_yes};
 
 /// Words in a value that mean that the event happened.
 const EVENT_WORDS: [&str; 14] = [
@@ -74,12 +74,13 @@ pub fn event_pair(
     Ok(with_positive(values, event))
 }
 
-/// The two-class target for a classifier. `named` is the user's `--positive`; the default is [`Target::of_two`].
+/// The two-class target for a classifier. `named` is the user's `--positive`; the default is
+/// [`Target::from_two_values`].
 ///
 /// # Errors
 /// If `named` is neither value.
 pub fn class_pair(column: &str, values: [&str; 2], named: Option<&str>) -> Result<Target, String> {
-    let Some(named) = named else { return Ok(Target::of_two(values[0], values[1])) };
+    let Some(named) = named else { return Ok(Target::from_two_values(values[0], values[1])) };
     Ok(with_positive(values, find_value(column, &values, ("--positive", named))?))
 }
 
@@ -89,12 +90,12 @@ fn with_positive([first, second]: [&str; 2], index: usize) -> Target {
 }
 
 fn evident_event(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
-    let yes = [says_yes(first, second), says_yes(second, first)].iter().position(|yes| *yes);
+    let yes = [means_yes(first, second), means_yes(second, first)].iter().position(|yes| *yes);
     let scores = [first, second].map(event_score);
-    let has_meaning = |value: &str| words_of(value).iter().any(|word| word_score(word) != 0);
+    let has_meaning = |value: &str| split_words(value).iter().any(|word| word_score(word) != 0);
     if yes.is_some() && !has_meaning(first) && !has_meaning(second) {
         // In a column called "censored" or "alive", 1 usually means no event, but data sets differ.
-        let words = words_of(column);
+        let words = split_words(column);
         let is_inverted = |word: &String| {
             word_score(word) < 0 || word.contains("censor") || NEGATIONS.contains(&word.as_str())
         };
@@ -105,7 +106,7 @@ fn evident_event(column: &str, [first, second]: [&str; 2]) -> Option<usize> {
 
 /// 1 if a value says that the event happened, -1 if it says that it did not, and 0 if it says neither.
 fn event_score(value: &str) -> i32 {
-    let words = words_of(value);
+    let words = split_words(value);
     let score = words.iter().map(|word| word_score(word)).sum::<i32>().signum();
     match words.iter().any(|word| NEGATIONS.contains(&word.as_str())) {
         // "alive, no relapse" and "dead without relapse" depend on which event is studied.

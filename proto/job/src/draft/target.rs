@@ -2,10 +2,10 @@
 
 use std::str::FromStr;
 
-use super::{Decision, Topic, list, quoted};
+use super::{Decision, Topic, list_to_toml, quoted};
 
 /// Pairs of positive and negative values.
-const YES: [(&str, &str); 17] = [
+const YES_NO_PAIRS: [(&str, &str); 17] = [
     ("yes", "no"),
     ("true", "false"),
     ("y", "n"),
@@ -99,22 +99,23 @@ fn is_sas_zero(text: &str) -> bool {
 }
 
 /// Whether `value` means yes and `other` means no. Numbers are compared by value.
-pub(super) fn says_yes(value: &str, other: &str) -> bool {
+pub(super) fn means_yes(value: &str, other: &str) -> bool {
     let plain = |text: &str| match text.parse::<f64>() {
         _ if is_sas_zero(text) => "0".to_owned(),
         Ok(number) => number.to_string(),
         Err(_) => text.to_lowercase(),
     };
-    YES.contains(&(plain(value).as_str(), plain(other).as_str()))
+    YES_NO_PAIRS.contains(&(plain(value).as_str(), plain(other).as_str()))
 }
 
 impl Target {
     /// Builds a binary target. The positive class is the value that means yes, or otherwise the `rarer` one.
     #[must_use]
-    pub fn of_two(usual: &str, rarer: &str) -> Self {
+    pub fn from_two_values(usual: &str, rarer: &str) -> Self {
         let is_usual = match is_sas_zero(rarer) {
-            true => says_yes(usual, rarer),
-            false => YES.contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str())),
+            true => means_yes(usual, rarer),
+            false => YES_NO_PAIRS
+                .contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str())),
         };
         let (positive, negative) = if is_usual { (usual, rarer) } else { (rarer, usual) };
         Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
@@ -124,7 +125,7 @@ impl Target {
     ///
     /// # Errors
     /// If there are not two values.
-    pub fn at_time(self, duration: &str, intervals: Vec<f64>) -> Result<Self, String> {
+    pub fn with_duration(self, duration: &str, intervals: Vec<f64>) -> Result<Self, String> {
         let Self::Pair { positive, negative } = self else {
             return Err(format!(
                 "is not an event indicator: with the duration column {duration:?}, the target must have two values, \
@@ -187,13 +188,13 @@ impl Target {
     }
 
     /// Formats the label as an inline TOML table.
-    pub(super) fn written(&self, column: &str) -> String {
+    pub(super) fn to_toml(&self, column: &str) -> String {
         let column = quoted(column);
         let rest = match self {
             Self::Pair { positive, negative } => {
                 format!("positive = {}, negative = {}", quoted(positive), quoted(negative))
             }
-            Self::Classes(values) => format!("classes = {}", list(values)),
+            Self::Classes(values) => format!("classes = {}", list_to_toml(values)),
             Self::Number { min, max } => format!("min = {min:?}, max = {max:?}"),
             Self::Event { positive, negative, duration, .. } => {
                 let [positive, negative, duration] =
@@ -226,7 +227,9 @@ mod tests {
             ("2", "1", "1"),
             ("1.0", "5.397605346934028e-79", "1.0"),
         ] {
-            let Target::Pair { positive, .. } = Target::of_two(usual, rarer) else { panic!() };
+            let Target::Pair { positive, .. } = Target::from_two_values(usual, rarer) else {
+                panic!()
+            };
             assert_eq!(positive, asked);
         }
     }
@@ -236,19 +239,19 @@ mod tests {
         let count = |exposure| Target::Count { max: 40.0, exposure };
         let by_days = LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("y", 40.0) };
         for (target, label) in [
-            (Target::of_two("a", "b"), LabelSpec::binary("y", "b", "a")),
+            (Target::from_two_values("a", "b"), LabelSpec::binary("y", "b", "a")),
             (Target::Classes(vec!["a".into(), "b".into()]), LabelSpec::classes("y", ["a", "b"])),
             (Target::Number { min: -1.5, max: 2.0 }, LabelSpec::number("y", -1.5, 2.0)),
             (count(None), LabelSpec::count("y", 40.0)),
             (count(Some("days".into())), by_days),
         ] {
-            let text = format!("label = {}", target.written("y"));
+            let text = format!("label = {}", target.to_toml("y"));
             let mut file: std::collections::BTreeMap<String, LabelSpec> =
                 toml::from_str(&text).unwrap();
             assert_eq!(file.remove("label"), Some(label), "{text}");
         }
         let number = Target::Number { min: 0.0, max: 1.0 };
-        assert!(number.at_time("days", Vec::new()).unwrap_err().contains("two values"));
+        assert!(number.with_duration("days", Vec::new()).unwrap_err().contains("two values"));
         assert!(count(None).comment().unwrap().contains("exposure = "));
         assert!(Kind::NAMES.iter().all(|name| name.parse::<Kind>().is_ok()));
     }

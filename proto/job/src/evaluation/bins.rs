@@ -7,10 +7,10 @@ use crate::version::Version;
 
 /// Absolute log-odds at which the outer bins end (probabilities of 0.03 % and 99.97 %). More extreme values fall into
 /// those bins.
-const OUTERMOST: f64 = 8.0;
+const MAX_LOG_ODDS: f64 = 8.0;
 
 /// Number of log-odds bins without noise, enough for an AUC that is exact to three digits.
-const FINEST: u32 = 1000;
+const NOISELESS_BINS: u32 = 1000;
 
 /// The binning scheme of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,8 +23,9 @@ pub enum Bins {
     Confidence,
     /// Numeric targets of a custom network: one bin, with a loss but no accuracy.
     Numbers,
-    /// Numeric or count labels. Each record's weight of 1 is split over two bins; see [`shares`](super::shares).
-    Amounts {
+    /// Numeric or count labels. Each record's weight of 1 is split over two bins; see
+    /// [`regression_contribution`](super::regression_contribution).
+    Regression {
         /// Whether the label is a count.
         counts: bool,
         /// Whether the counts have exposures.
@@ -35,13 +36,13 @@ pub enum Bins {
 impl Bins {
     /// Returns the scheme that a job's evaluations use.
     #[must_use]
-    pub fn of(spec: &JobSpec, version: Version) -> Self {
+    pub fn from_spec(spec: &JobSpec, version: Version) -> Self {
         if spec.data.learns_numbers() {
             return Self::Numbers;
         }
         if spec.data.label.is_number() {
             let counts = matches!(spec.data.label.values, LabelValues::Count { .. });
-            return Self::Amounts { counts, exposed: spec.data.label.exposure.is_some() };
+            return Self::Regression { counts, exposed: spec.data.label.exposure.is_some() };
         }
         match spec.data.output_width() == 1 {
             true if version.counts_by_log_odds() => Self::LogOdds,
@@ -55,8 +56,8 @@ impl Bins {
     pub(super) fn count(self, bins: u32, private: bool) -> u32 {
         match self {
             Self::LogOdds if private => bins * 2,
-            Self::LogOdds => FINEST,
-            Self::Probability | Self::Confidence | Self::Numbers | Self::Amounts { .. } => bins,
+            Self::LogOdds => NOISELESS_BINS,
+            Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => bins,
         }
     }
 
@@ -67,20 +68,20 @@ impl Bins {
     }
 
     /// Whether predictions are either correct or wrong, so that accuracy is defined.
-    pub(super) fn has_right(self) -> bool {
-        !matches!(self, Self::Numbers | Self::Amounts { .. })
+    pub(super) fn has_accuracy(self) -> bool {
+        !matches!(self, Self::Numbers | Self::Regression { .. })
     }
 
     /// Returns the index, among `bins` bins, for a probability in `[0, 1]`.
     #[must_use]
     pub fn bin(self, probability: f64, bins: usize) -> usize {
         let share = match self {
-            Self::Probability | Self::Confidence | Self::Numbers | Self::Amounts { .. } => {
+            Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => {
                 probability
             }
             Self::LogOdds => {
                 let odds = (probability / (1.0 - probability)).ln();
-                0.5 + odds / (2.0 * OUTERMOST)
+                0.5 + odds / (2.0 * MAX_LOG_ODDS)
             }
         };
         // Negative values and NaN go to the first bin, and values above 1 to the last.
@@ -95,8 +96,8 @@ impl Bins {
     /// The probability at a share of the way from the start of the first bin to the end of the last.
     pub(super) fn probability_at(self, share: f64) -> f64 {
         match self {
-            Self::Probability | Self::Confidence | Self::Numbers | Self::Amounts { .. } => share,
-            Self::LogOdds => 1.0 / (1.0 + (OUTERMOST * (1.0 - 2.0 * share)).exp()),
+            Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => share,
+            Self::LogOdds => 1.0 / (1.0 + (MAX_LOG_ODDS * (1.0 - 2.0 * share)).exp()),
         }
     }
 }

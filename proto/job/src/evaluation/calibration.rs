@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::interval::deviations;
+use super::interval::z_score;
 
 /// Maximum number of groups in a calibration curve.
 pub const CURVE_GROUPS: usize = 10;
@@ -122,7 +122,7 @@ impl Mean {
     /// Judges one of `outcomes` means that are measured together. The tolerated gap is a share of `scale`.
     #[must_use]
     pub fn new(outcome: String, overall: Comparison, scale: f64, outcomes: u32) -> Self {
-        let widened = deviations(outcomes.saturating_mul(FALSE_ALARM_DIVISOR)) / deviations(1);
+        let widened = z_score(outcomes.saturating_mul(FALSE_ALARM_DIVISOR)) / z_score(1);
         let is_biased = overall.gap() > (MEAN_TOLERANCE * scale).max(widened * overall.margin);
         Self { outcome, overall, is_biased }
     }

@@ -4,13 +4,13 @@
 //! order (the delta method).
 
 use super::LOSS_CAP;
-use super::amounts::Misses;
 use super::bins::Bins;
 use super::calibration::{
     CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind,
 };
 use super::counts::Counts;
-use super::interval::{Source, deviations};
+use super::interval::{SumProperties, z_score};
+use super::regression::RegressionMetrics;
 use crate::model::label_scale::LabelScale;
 use crate::spec::{LabelSpec, LabelValues};
 
@@ -35,14 +35,15 @@ impl Calibration {
     #[must_use]
     pub fn from_sum(
         sum: &[f64],
-        source: &Source,
+        source: &SumProperties,
         label: &LabelSpec,
         scale: Option<LabelScale>,
     ) -> Option<Self> {
-        let counts = Counts::of(sum, source.bins).filter(|c| c.stands_out(source.sigma))?;
-        if let Bins::Amounts { counts: is_count, .. } = source.bins {
+        let counts =
+            Counts::from_sum(sum, source.bins).filter(|c| c.exceeds_noise(source.sigma))?;
+        if let Bins::Regression { counts: is_count, .. } = source.bins {
             let kind = if is_count { PredictionKind::Count } else { PredictionKind::Number };
-            let loss = amount_losses(&counts, source, scale?.ordinary_loss())?;
+            let loss = amount_losses(&counts, source, scale?.loss_normaliser())?;
             return Some(Self::new(kind, loss, Vec::new(), Vec::new()));
         }
         let bins = bins(&counts, source.bins);
@@ -56,7 +57,7 @@ impl Calibration {
                 let loss = LossComparison {
                     model: counts.log_loss(),
                     constant: (classes.len() as f64).ln(),
-                    margin: deviations(1) * counts.log_loss_noise(source.sigma),
+                    margin: z_score(1) * counts.log_loss_noise(source.sigma),
                 };
                 // The curve judges confidence: a share of an error rate near 0 would be far too strict.
                 let outcome = "the most probable class".to_owned();
@@ -80,7 +81,7 @@ fn bins(counts: &Counts<'_>, scale: Bins) -> Vec<Bin> {
 }
 
 /// Compares some bins, which together hold at least one record.
-fn compare(bins: &[Bin], source: &Source) -> Comparison {
+fn compare(bins: &[Bin], source: &SumProperties) -> Comparison {
     let records: f64 = bins.iter().map(|bin| bin.records).sum();
     let mean = |value: fn(&Bin) -> f64| bins.iter().map(value).sum::<f64>() / records;
     let predicted = mean(|bin| bin.records * bin.predicted).clamp(0.0, 1.0);
@@ -89,12 +90,12 @@ fn compare(bins: &[Bin], source: &Source) -> Comparison {
     let noise = mean(|bin| (1.0 - bin.predicted).powi(2) + bin.predicted.powi(2)) / records;
     let sampling = Comparison::rate_variance(observed, records / source.weight);
     let binning = mean(|bin| bin.records * bin.half_width).max(0.0);
-    let margin = deviations(1) * (sampling + source.sigma.powi(2) * noise).sqrt() + binning;
+    let margin = z_score(1) * (sampling + source.sigma.powi(2) * noise).sqrt() + binning;
     Comparison { records, predicted, observed, margin }
 }
 
 /// Joins neighbouring bins into groups of about equal size that stand out of their noise.
-fn curve(bins: &[Bin], source: &Source, total: f64) -> Vec<Comparison> {
+fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
     let is_enough = |records: f64, bins: usize, share: f64| {
         let noise = source.sigma * (2.0 * bins as f64).sqrt();
         records >= (share * total / CURVE_GROUPS as f64).max(MIN_SIGNAL_TO_NOISE * noise).max(1.0)
@@ -114,27 +115,27 @@ fn curve(bins: &[Bin], source: &Source, total: f64) -> Vec<Comparison> {
 }
 
 /// The constant is the observed rate, whose log loss is the entropy of the label.
-fn binary_losses(counts: &Counts<'_>, source: &Source) -> Option<LossComparison> {
+fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComparison> {
     let (negatives, positives) = counts.classes()?;
     let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
     let constant = (negatives * miss_loss + positives * hit_loss) / counts.records;
     let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
     let slopes = [miss_loss, hit_loss].map(|loss| (loss + model - constant).powi(2));
     let variance = LOSS_CAP.powi(2) + bins * slopes.iter().sum::<f64>();
-    let margin = deviations(1) * source.sigma * variance.sqrt() / counts.records;
+    let margin = z_score(1) * source.sigma * variance.sqrt() / counts.records;
     Some(LossComparison { model, constant, margin })
 }
 
 /// The constant is the mean of the training records. `unit` is the loss in the label's unit that counts as 1 in the sum.
-fn amount_losses(counts: &Counts<'_>, source: &Source, unit: f64) -> Option<LossComparison> {
-    Misses::of(counts, source, deviations(1))?.explained?;
-    let [_, constant] = counts.amounts()?;
+fn amount_losses(counts: &Counts<'_>, source: &SumProperties, unit: f64) -> Option<LossComparison> {
+    RegressionMetrics::from_counts(counts, source, z_score(1))?.explained?;
+    let [_, constant] = counts.regression_means()?;
     let constant_noise = LOSS_CAP * counts.mean_noise(constant, source.sigma);
     let noise = counts.log_loss_noise(source.sigma) + constant_noise;
     Some(LossComparison {
         model: unit * counts.log_loss(),
         constant: unit * LOSS_CAP * constant,
-        margin: unit * deviations(1) * noise,
+        margin: unit * z_score(1) * noise,
     })
 }
 
@@ -161,7 +162,7 @@ mod tests {
     }
 
     fn read(sum: &[f64], sigma: f64) -> Option<Calibration> {
-        let source = Source { bins: Bins::LogOdds, sigma, weight: 1.0 };
+        let source = SumProperties { bins: Bins::LogOdds, sigma, weight: 1.0 };
         Calibration::from_sum(sum, &source, &LabelSpec::binary("y", "1", "0"), None)
     }
 

@@ -7,7 +7,7 @@ use super::LOSS_CAP;
 use super::bins::Bins;
 
 /// Number of probability groups for the calibration error.
-const GROUPS: usize = 20;
+const CALIBRATION_GROUPS: usize = 20;
 
 /// A sum of `2 bins + 1` values, in records. A language model has a single bin of wrong and correct tokens, counted in
 /// windows.
@@ -24,7 +24,7 @@ pub(super) struct Counts<'a> {
 
 impl<'a> Counts<'a> {
     /// Interprets a sum as counts. Returns `None` if it has the wrong shape or the noisy total leaves no record.
-    pub(super) fn of(sum: &'a [f64], bins: Bins) -> Option<Self> {
+    pub(super) fn from_sum(sum: &'a [f64], bins: Bins) -> Option<Self> {
         let fits = |n: &usize| *n > 0 && (n.is_multiple_of(4) || (*n == 2 && !bins.is_binary()));
         let count = sum.len().checked_sub(1).filter(fits)? / 2;
         let (low, high) = (sum.get(..count)?, sum.get(count..count * 2)?);
@@ -38,10 +38,10 @@ impl<'a> Counts<'a> {
 
     /// Whether the record count exceeds noise of standard deviation `sigma` per value, and the loss is plausible for
     /// that count. Other sums must be discarded: after clamping they could look like the best result.
-    pub(super) fn stands_out(&self, sigma: f64) -> bool {
+    pub(super) fn exceeds_noise(&self, sigma: f64) -> bool {
         let noise = sigma * (2.0 * self.count() as f64).sqrt();
-        let most = self.records + 4.0 * (sigma + noise);
-        self.records >= 3.0 * noise && self.loss >= -4.0 * sigma && self.loss <= most
+        let max_loss = self.records + 4.0 * (sigma + noise);
+        self.records >= 3.0 * noise && self.loss >= -4.0 * sigma && self.loss <= max_loss
     }
 
     /// Returns the counts per bin: negatives and positives, or incorrect and correct predictions.
@@ -88,15 +88,15 @@ impl<'a> Counts<'a> {
     }
 
     /// Whether both class counts exceed their noise. Otherwise the AUC is meaningless.
-    pub(super) fn classes_stand_out(&self, sigma: f64) -> bool {
-        let least = 3.0 * sigma * (self.count() as f64).sqrt();
-        self.classes().is_some_and(|(negatives, positives)| negatives.min(positives) >= least)
+    pub(super) fn classes_exceed_noise(&self, sigma: f64) -> bool {
+        let min_records = 3.0 * sigma * (self.count() as f64).sqrt();
+        self.classes().is_some_and(|(negatives, positives)| negatives.min(positives) >= min_records)
     }
 
     /// Returns the scaled mean absolute error and baseline loss of a regression, each in `[0, 1]`; see
-    /// [`super::shares`].
-    pub(super) fn amounts(&self) -> Option<[f64; 2]> {
-        let (Bins::Amounts { .. }, [_, low], [near, both]) = (self.bins, self.low, self.high)
+    /// [`super::regression_contribution`].
+    pub(super) fn regression_means(&self) -> Option<[f64; 2]> {
+        let (Bins::Regression { .. }, [_, low], [near, both]) = (self.bins, self.low, self.high)
         else {
             return None;
         };
@@ -119,7 +119,7 @@ impl<'a> Counts<'a> {
     /// Returns the expected calibration error: the record-weighted mean gap between predicted probability and observed
     /// rate. `None` for models without bins.
     pub(super) fn calibration_error(&self) -> Option<f64> {
-        if self.count() < 2 || !self.bins.has_right() {
+        if self.count() < 2 || !self.bins.has_accuracy() {
             return None;
         }
         let groups = self.groups();
@@ -136,8 +136,8 @@ impl<'a> Counts<'a> {
             let (low, high) = (low.max(0.0), high.max(0.0));
             let (middle, records) = (self.bins.middle(i, self.count()), low + high);
             let place = match self.bins {
-                Bins::LogOdds => (middle * GROUPS as f64) as usize,
-                Bins::Probability | Bins::Confidence | Bins::Numbers | Bins::Amounts { .. } => i,
+                Bins::LogOdds => (middle * CALIBRATION_GROUPS as f64) as usize,
+                Bins::Probability | Bins::Confidence | Bins::Numbers | Bins::Regression { .. } => i,
             };
             if last != Some(place) {
                 groups.push(Group::default());
@@ -146,7 +146,7 @@ impl<'a> Counts<'a> {
             if let Some(group) = groups.last_mut() {
                 group.records += records;
                 group.gap += high - records * middle;
-                group.chosen += records * middle * (1.0 - middle);
+                group.sampling_variance += records * middle * (1.0 - middle);
                 group.bins += 1.0;
             }
         }
@@ -185,14 +185,15 @@ impl<'a> Counts<'a> {
     /// positive even for a perfect model, plus `deviations` standard deviations. `weight` is the maximum number of
     /// records per privacy unit. The bound uses the triangle inequality and the fact that clamping never moves a count
     /// away from its true value.
-    pub(super) fn calibration_within(&self, sigma: f64, weight: f64, deviations: f64) -> f64 {
+    pub(super) fn calibration_margin(&self, sigma: f64, weight: f64, deviations: f64) -> f64 {
         // Mean and variance of |x| for a standard normal x.
         let (mean, variance) = (0.797_885, 0.363_381);
         let (mut sum, mut squares) = (0.0, 0.0);
         for group in self.groups() {
-            let (noise, chosen) = (sigma * sigma * group.bins, weight * group.chosen);
-            sum += mean * (noise.sqrt() + chosen.sqrt());
-            squares += variance * (noise + chosen);
+            let (noise, sampling_variance) =
+                (sigma * sigma * group.bins, weight * group.sampling_variance);
+            sum += mean * (noise.sqrt() + sampling_variance.sqrt());
+            squares += variance * (noise + sampling_variance);
         }
         let values = 2.0 * self.count() as f64;
         let counted = deviations * sigma * values.sqrt() + 0.4 * sigma * values;
@@ -208,7 +209,7 @@ struct Group {
     /// Observed minus predicted number of hits.
     gap: f64,
     /// Sampling variance of the number of hits if the model is calibrated.
-    chosen: f64,
+    sampling_variance: f64,
     bins: f64,
 }
 
@@ -221,14 +222,15 @@ mod tests {
     /// Finite differences agree with the analytic derivatives.
     #[test]
     fn noise_goes_through_each_figure_by_its_derivative() {
-        let counts = Counts::of(&SUM, Bins::Probability).unwrap();
+        let counts = Counts::from_sum(&SUM, Bins::Probability).unwrap();
         let by_steps = |figure: &dyn Fn(&Counts<'_>) -> f64| {
             let base = figure(&counts);
             let squares: f64 = (0..SUM.len())
                 .map(|i| {
                     let mut moved = SUM;
                     moved[i] += 1e-4;
-                    let change = figure(&Counts::of(&moved, Bins::Probability).unwrap()) - base;
+                    let change =
+                        figure(&Counts::from_sum(&moved, Bins::Probability).unwrap()) - base;
                     (change / 1e-4) * (change / 1e-4)
                 })
                 .sum();
@@ -243,32 +245,32 @@ mod tests {
         }
         assert_eq!(counts.auc_noise(0.0), Some(0.0));
         assert!(
-            counts.calibration_within(3.0, 1.0, 1.96) > counts.calibration_within(0.0, 1.0, 1.96)
+            counts.calibration_margin(3.0, 1.0, 1.96) > counts.calibration_margin(0.0, 1.0, 1.96)
         );
     }
 
     #[test]
     fn noise_below_zero_is_kept_in_the_auc() {
         let mut sum = SUM;
-        let plain = Counts::of(&sum, Bins::Probability).unwrap().auc().unwrap();
+        let plain = Counts::from_sum(&sum, Bins::Probability).unwrap().auc().unwrap();
         // Noise that cancels across two adjacent bins of one class barely changes the metric.
         sum[0] += 50.0;
         sum[1] -= 50.0;
-        let moved = Counts::of(&sum, Bins::Probability).unwrap().auc().unwrap();
+        let moved = Counts::from_sum(&sum, Bins::Probability).unwrap().auc().unwrap();
         assert!((moved - plain).abs() < 0.02, "{plain} {moved}");
-        assert!(Counts::of(&SUM, Bins::Confidence).unwrap().auc().is_none());
+        assert!(Counts::from_sum(&SUM, Bins::Confidence).unwrap().auc().is_none());
     }
 
     #[test]
     fn one_bin_is_a_language_models() {
         // A hundred windows' worth of tokens, a quarter of them right, at 2 nats a token.
         let sum = [75.0, 25.0, 25.0];
-        let counts = Counts::of(&sum, Bins::Confidence).unwrap();
+        let counts = Counts::from_sum(&sum, Bins::Confidence).unwrap();
         assert_eq!((counts.records, counts.accuracy(), counts.log_loss()), (100.0, 0.25, 2.0));
         assert_eq!((counts.auc(), counts.calibration_error()), (None, None));
         assert!(
-            Counts::of(&sum, Bins::Probability).is_none()
-                && Counts::of(&[1.0; 7], Bins::Confidence).is_none()
+            Counts::from_sum(&sum, Bins::Probability).is_none()
+                && Counts::from_sum(&[1.0; 7], Bins::Confidence).is_none()
         );
     }
 }

@@ -6,12 +6,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::LOSS_CAP;
-use super::amounts::Misses;
 use super::bins::Bins;
 use super::counts::Counts;
+use super::regression::RegressionMetrics;
 
 /// The z-score of a single 95 % interval.
-const ONE: f64 = 1.96;
+const Z_95: f64 = 1.96;
 
 /// An estimate with its confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub struct Interval {
 
 /// The binning and noise of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Source {
+pub struct SumProperties {
     /// The binning scheme.
     pub bins: Bins,
     /// Standard deviation of the noise in each value, in records.
@@ -41,7 +41,7 @@ pub struct Source {
 /// The metrics of one evaluation.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Measured {
+pub struct EvaluationMetrics {
     /// Noisy count of held-out records. For a language model, the token count in windows; each window is treated as one
     /// observation.
     pub records: f64,
@@ -62,51 +62,51 @@ pub struct Measured {
     pub calibration_error: Option<Interval>,
     /// Regression metrics, for numeric and count labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub misses: Option<Misses>,
+    pub misses: Option<RegressionMetrics>,
 }
 
 impl Interval {
-    fn around(value: f64, within: f64, most: f64) -> Self {
-        let end = |v: f64| v.clamp(0.0, most);
-        Self { value, low: end(value - within), high: end(value + within) }
+    fn around(value: f64, margin: f64, max: f64) -> Self {
+        let end = |v: f64| v.clamp(0.0, max);
+        Self { value, low: end(value - margin), high: end(value + margin) }
     }
 }
 
-impl Measured {
-    /// Computes the metrics from a sum, as [`super::Quality::of`] does. `deviations` is the intervals' z-score, from
-    /// [`deviations`].
+impl EvaluationMetrics {
+    /// Computes the metrics from a sum, as [`super::Quality::from_sum`] does. `deviations` is the intervals' z-score,
+    /// from [`z_score`].
     #[must_use]
-    pub fn of(sum: &[f64], source: &Source, deviations: f64) -> Option<Self> {
-        let counts = Counts::of(sum, source.bins)?;
-        let Source { sigma, weight, .. } = *source;
+    pub fn from_sum(sum: &[f64], source: &SumProperties, deviations: f64) -> Option<Self> {
+        let counts = Counts::from_sum(sum, source.bins)?;
+        let SumProperties { sigma, weight, .. } = *source;
         let n = counts.records;
-        let within =
+        let margin =
             |sampling: f64, noise: f64| deviations * (weight * sampling / n + noise * noise).sqrt();
-        let accuracy = source.bins.has_right().then(|| {
+        let accuracy = source.bins.has_accuracy().then(|| {
             let accuracy = counts.accuracy();
             let p = (accuracy * n + 2.0) / (n + 4.0);
-            let within = within(p * (1.0 - p), counts.accuracy_noise(sigma));
-            Interval::around(accuracy, within, 1.0)
+            let margin = margin(p * (1.0 - p), counts.accuracy_noise(sigma));
+            Interval::around(accuracy, margin, 1.0)
         });
         let loss = counts.log_loss();
         let auc = counts.auc().zip(counts.auc_noise(sigma)).map(|(auc, noise)| {
             let ties = counts.ties().unwrap_or_default();
-            Interval::around(auc, within(n * auc_variance(&counts, auc), noise) + ties, 1.0)
+            Interval::around(auc, margin(n * auc_variance(&counts, auc), noise) + ties, 1.0)
         });
-        let calibration = counts.calibration_within(sigma, weight, deviations);
+        let calibration = counts.calibration_margin(sigma, weight, deviations);
         Some(Self {
             records: n,
             accuracy,
             log_loss: Interval::around(
                 loss,
-                within(loss * (LOSS_CAP - loss), counts.log_loss_noise(sigma)),
+                margin(loss * (LOSS_CAP - loss), counts.log_loss_noise(sigma)),
                 LOSS_CAP,
             ),
             auc,
             calibration_error: counts
                 .calibration_error()
                 .map(|error| Interval::around(error, calibration, 1.0)),
-            misses: Misses::of(&counts, source, deviations),
+            misses: RegressionMetrics::from_counts(&counts, source, deviations),
         })
     }
 }
@@ -128,17 +128,17 @@ fn auc_variance(counts: &Counts<'_>, auc: f64) -> f64 {
 /// means"). Above one reading the quantile is bounded from above by the solution z of `phi(z) / z = 0.025 / readings`
 /// (Mills' ratio, Gordon 1941).
 #[must_use]
-pub fn deviations(readings: u32) -> f64 {
-    deviations_by(readings, f64::exp)
+pub fn z_score(readings: u32) -> f64 {
+    z_score_with(readings, f64::exp)
 }
 
 /// Computes the z-score with a given exponential function, for results that must be bit-identical at all parties.
-pub(crate) fn deviations_by(readings: u32, exp: fn(f64) -> f64) -> f64 {
+pub(crate) fn z_score_with(readings: u32, exp: fn(f64) -> f64) -> f64 {
     if readings <= 1 {
-        return ONE;
+        return Z_95;
     }
     let tail = 0.025 / f64::from(readings);
-    let (mut low, mut high) = (ONE, 40.0);
+    let (mut low, mut high) = (Z_95, 40.0);
     for _ in 0..80 {
         let z = f64::midpoint(low, high);
         let mills = exp(-z * z / 2.0) / (z * std::f64::consts::TAU.sqrt());
@@ -163,8 +163,8 @@ mod tests {
     fn an_interval_by_hand() {
         // 100 negatives and 50 positives, AUC 0.8, as in the paper's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
-        let source = Source { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
-        let found = Measured::of(&sum, &source, 1.96).unwrap();
+        let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
+        let found = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
         let a: f64 = found.auc.unwrap().value;
         let (q1, q2) = (a / (2.0 - a), 2.0 * a * a / (1.0 + a));
         let variance = (a * (1.0 - a) + 49.0 * (q1 - a * a) + 99.0 * (q2 - a * a)) / 5000.0;
@@ -174,44 +174,44 @@ mod tests {
         let half = 1.96 * (loss * (8.0 - loss) / 150.0_f64).sqrt();
         assert!((found.log_loss.high - loss - half).abs() < 1e-12);
         // Noise, several records of a person and choosing among ten each widen every interval.
-        let width = |m: &Measured| {
+        let width = |m: &EvaluationMetrics| {
             let intervals = [m.accuracy, Some(m.log_loss), m.auc, m.calibration_error];
             intervals.map(Option::unwrap).map(|i| i.high - i.low)
         };
         for wider in [
-            Measured::of(&sum, &Source { sigma: 2.0, ..source }, 1.96),
-            Measured::of(&sum, &Source { weight: 4.0, ..source }, 1.96),
-            Measured::of(&sum, &source, deviations(10)),
+            EvaluationMetrics::from_sum(&sum, &SumProperties { sigma: 2.0, ..source }, 1.96),
+            EvaluationMetrics::from_sum(&sum, &SumProperties { weight: 4.0, ..source }, 1.96),
+            EvaluationMetrics::from_sum(&sum, &source, z_score(10)),
         ] {
             let (narrow, wide) = (width(&found), width(&wider.unwrap()));
             assert!(narrow.iter().zip(wide).all(|(a, b)| b > *a), "{narrow:?} {wide:?}");
         }
         // Even a perfect score has an interval of non-zero width.
         sum = [100.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 50.0, 0.0];
-        let perfect = Measured::of(&sum, &source, 1.96).unwrap();
+        let perfect = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
         assert!(perfect.accuracy.unwrap().low < 1.0 && perfect.auc.unwrap().low < 1.0);
     }
 
     #[test]
     fn numbers_have_an_error_and_no_accuracy() {
         // A hundred records with a mean squared error of 0.5.
-        let source = Source { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
-        let found = Measured::of(&[100.0, 0.0, 6.25], &source, 1.96).unwrap();
+        let source = SumProperties { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
+        let found = EvaluationMetrics::from_sum(&[100.0, 0.0, 6.25], &source, 1.96).unwrap();
         assert_eq!((found.accuracy, found.auc, found.calibration_error), (None, None, None));
         assert_eq!((found.records, found.log_loss.value), (100.0, 0.5));
         let json = serde_json::to_value(found).unwrap();
         assert!(json.get("accuracy").is_none() && json.get("log_loss").is_some(), "{json}");
-        assert_eq!(serde_json::from_value::<Measured>(json).unwrap(), found);
+        assert_eq!(serde_json::from_value::<EvaluationMetrics>(json).unwrap(), found);
     }
 
     #[test]
     fn choosing_among_more_widens_and_never_narrows() {
         // True quantiles of the normal at 1 - 0.025 / n.
         for (n, quantile) in [(1, 1.959_964), (2, 2.241_403), (10, 2.807_034), (100, 3.480_756)] {
-            let found = deviations(n);
+            let found = z_score(n);
             assert!(found >= quantile && found < quantile * 1.03, "{n}: {found} {quantile}");
         }
-        assert!((1..200).all(|n| deviations(n) <= deviations(n + 1)));
+        assert!((1..200).all(|n| z_score(n) <= z_score(n + 1)));
         assert_eq!(optimism(2.0, 1), 0.0);
         // The largest of ten independent normals lies at 1.539 on average.
         assert!(optimism(1.0, 10) > 1.539 && optimism(1.0, 10) < 2.2);
@@ -225,7 +225,7 @@ mod tests {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             ((state >> 11) as f64 + 0.5) / 9_007_199_254_740_992.0
         };
-        let source = Source { bins: Bins::Probability, sigma: 6.0, weight: 1.0 };
+        let source = SumProperties { bins: Bins::Probability, sigma: 6.0, weight: 1.0 };
         // Positives lie in the upper of four bins with 0.7, negatives in the lower ones.
         let shares = [0.4, 0.3, 0.2, 0.1];
         let truth = (0.5 * 0.7 + 0.5 * 0.7, {
@@ -261,7 +261,7 @@ mod tests {
                 let radius = (-2.0 * uniform().ln()).sqrt();
                 *value += 6.0 * radius * (std::f64::consts::TAU * uniform()).cos();
             }
-            let found = Measured::of(&sum, &source, 1.96).unwrap();
+            let found = EvaluationMetrics::from_sum(&sum, &source, 1.96).unwrap();
             let (accuracy, auc) = (found.accuracy.unwrap(), found.auc.unwrap());
             missed[0] += i32::from(accuracy.low > truth.0 || accuracy.high < truth.0);
             missed[1] += i32::from(auc.low > truth.1 || auc.high < truth.1);

@@ -11,7 +11,6 @@
 //! held-out records. A job that reads other columns holds out different ones. This module accesses neither records nor
 //! trainers.
 
-mod amounts;
 mod bins;
 mod calibration;
 mod calibration_sum;
@@ -19,6 +18,7 @@ mod counts;
 mod interval;
 mod keep;
 mod quality;
+mod regression;
 mod stopping;
 
 use schemars::JsonSchema;
@@ -27,16 +27,16 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{DataSpec, JobSpec, SpecError, require};
 use crate::version::Version;
 
-pub use amounts::{Misses, shares};
 pub use bins::Bins;
 pub use calibration::{
     CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind,
 };
-pub(crate) use interval::deviations_by;
-pub use interval::{Interval, Measured, Source, deviations, optimism};
+pub(crate) use interval::z_score_with;
+pub use interval::{EvaluationMetrics, Interval, SumProperties, optimism, z_score};
 pub use keep::Keep;
 pub use quality::Quality;
-pub use stopping::{Metric, Reading, Rules, StoppingSpec, StoppingState};
+pub use regression::{RegressionMetrics, regression_contribution};
+pub use stopping::{Metric, Reading, SelectionRules, StoppingSpec, StoppingState};
 
 /// Cap on one record's loss, in nats. It applies to the mean over tokens for a text window, and to the mean squared
 /// error for numeric targets.
@@ -49,8 +49,8 @@ pub const RECORD_NORM: f64 = std::f64::consts::SQRT_2;
 /// layout with no correct tokens.
 pub const TOKENS_LEN: usize = 3;
 
-/// Coordinates of an evaluation of labels that are numbers or counts: see [`Bins::Amounts`].
-pub const AMOUNTS_LEN: usize = 5;
+/// Coordinates of an evaluation of labels that are numbers or counts: see [`Bins::Regression`].
+pub const REGRESSION_LEN: usize = 5;
 
 /// Display name of the `log_loss` field for models with numeric targets.
 pub const SQUARED_ERROR: &str = "mean squared error";
@@ -66,7 +66,7 @@ pub const EXPLAINED_DEVIANCE: &str = "explained deviance";
 
 /// The type of prediction that a job's evaluations measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Measures {
+pub(crate) enum EvaluationKind {
     /// One logit.
     Binary,
     /// The most probable class.
@@ -77,12 +77,12 @@ pub(crate) enum Measures {
     Numbers,
 }
 
-impl Measures {
+impl EvaluationKind {
     /// Derives the type from the job's data section.
-    pub(crate) fn of(data: &DataSpec) -> Self {
+    pub(crate) fn from_data(data: &DataSpec) -> Self {
         match data.output_width() {
             _ if data.is_language_model() => Self::Tokens,
-            _ if data.answers_are_numbers() => Self::Numbers,
+            _ if data.has_numeric_predictions() => Self::Numbers,
             1 => Self::Binary,
             _ => Self::Classes,
         }
@@ -144,22 +144,24 @@ impl EvaluationSpec {
     }
 
     /// Returns the evaluation vector's length: two counts per bin plus the loss, [`TOKENS_LEN`] for language models, or
-    /// [`AMOUNTS_LEN`] for numeric and count labels.
+    /// [`REGRESSION_LEN`] for numeric and count labels.
     pub fn vector_len(&self, spec: &JobSpec, version: Version) -> usize {
         if spec.data.label.is_number() {
-            return AMOUNTS_LEN;
+            return REGRESSION_LEN;
         }
-        if !Measures::of(&spec.data).has_bins() {
+        if !EvaluationKind::from_data(&spec.data).has_bins() {
             return TOKENS_LEN;
         }
         let private = spec.privacy.mode.is_private();
-        Bins::of(spec, version).count(self.bins, private) as usize * 2 + 1
+        Bins::from_spec(spec, version).count(self.bins, private) as usize * 2 + 1
     }
 
     /// Checks every bound; fields are named within the section.
-    pub(crate) fn validate(&self, measures: Measures) -> Result<(), SpecError> {
+    pub(crate) fn validate(&self, measures: EvaluationKind) -> Result<(), SpecError> {
         let problem = match measures {
-            Measures::Numbers => "numeric targets are evaluated as one sum, without bins: leave it out",
+            EvaluationKind::Numbers => {
+                "numeric targets are evaluated as one sum, without bins: leave it out"
+            }
             _ => {
                 "a language model's evaluation counts tokens and their losses and has no bins: leave it out"
             }
@@ -191,16 +193,16 @@ mod tests {
     fn what_does_not_fit_together_is_named() {
         let base: EvaluationSpec = toml::from_str("").unwrap();
         let wrong = |spec: EvaluationSpec, measures| spec.validate(measures).err().map(|e| e.field);
-        assert_eq!(wrong(base, Measures::Binary), None);
+        assert_eq!(wrong(base, EvaluationKind::Binary), None);
         let parse = |text: &str| toml::from_str::<EvaluationSpec>(text).unwrap();
-        let of = |text: &str| wrong(parse(text), Measures::Classes);
-        for measures in [Measures::Tokens, Measures::Numbers] {
+        let of = |text: &str| wrong(parse(text), EvaluationKind::Classes);
+        for measures in [EvaluationKind::Tokens, EvaluationKind::Numbers] {
             assert_eq!(wrong(EvaluationSpec { bins: 4, ..base }, measures).unwrap(), "bins");
             assert_eq!(wrong(base, measures), None);
         }
         let right = parse("every = 2\n[stopping]\nmetric = \"accuracy\"\npatience = 1");
-        assert_eq!(wrong(right, Measures::Numbers).as_deref(), Some("stopping.metric"));
-        assert_eq!(wrong(right, Measures::Tokens), None);
+        assert_eq!(wrong(right, EvaluationKind::Numbers).as_deref(), Some("stopping.metric"));
+        assert_eq!(wrong(right, EvaluationKind::Tokens), None);
         for (text, field) in [
             ("every = 0", "every"),
             ("[stopping]\nmetric = \"log_loss\"\npatience = 2", "stopping"),

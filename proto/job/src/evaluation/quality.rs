@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::amounts::Misses;
 use super::counts::Counts;
-use super::interval::{Measured, Source, deviations};
+use super::interval::{EvaluationMetrics, SumProperties, z_score};
+use super::regression::RegressionMetrics;
 
 /// Quality of a model on the agencies' held-out records, from a noisy sum.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -32,27 +32,27 @@ pub struct Quality {
     pub calibration_error: Option<f64>,
     /// Regression metrics, for numeric and count labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub misses: Option<Misses>,
+    pub misses: Option<RegressionMetrics>,
 }
 
 impl Quality {
     /// Reads a sum of `2 bins + 1` values in units of records: the counts of [`super::Bins`], then the loss.
     /// `None` if the sum has another shape or no record is left under the noise.
-    pub fn of(sum: &[f64], source: &Source) -> Option<Self> {
-        let counts = Counts::of(sum, source.bins)?;
-        let accuracy = source.bins.has_right().then(|| counts.accuracy());
-        let within = |accuracy: f64| {
+    pub fn from_sum(sum: &[f64], source: &SumProperties) -> Option<Self> {
+        let counts = Counts::from_sum(sum, source.bins)?;
+        let accuracy = source.bins.has_accuracy().then(|| counts.accuracy());
+        let margin = |accuracy: f64| {
             let noise = counts.accuracy_noise(source.sigma);
             let variance = accuracy * (1.0 - accuracy) / counts.records + noise * noise;
             1.96 * variance.sqrt()
         };
-        let measured = Measured::of(sum, source, deviations(1));
+        let measured = EvaluationMetrics::from_sum(sum, source, z_score(1));
         let misses = measured.as_ref().and_then(|measured| measured.misses);
         let between = measured.and_then(|m| m.auc).map(|auc| [auc.low, auc.high]);
         Some(Self {
             records: counts.records,
             accuracy,
-            accuracy_within: accuracy.map(within),
+            accuracy_within: accuracy.map(margin),
             log_loss: counts.log_loss(),
             auc: counts.auc(),
             auc_between: between,
@@ -67,32 +67,32 @@ mod tests {
     use super::*;
     use crate::evaluation::Bins;
 
-    fn source(bins: Bins, sigma: f64) -> Source {
-        Source { bins, sigma, weight: 1.0 }
+    fn source(bins: Bins, sigma: f64) -> SumProperties {
+        SumProperties { bins, sigma, weight: 1.0 }
     }
 
     #[test]
     fn a_sum_by_hand() {
         // Four bins; 10 negatives at the bottom, 5 in the third; 1 positive in the first, 9 in the last.
         let sum = [10.0, 0.0, 5.0, 0.0, 1.0, 0.0, 0.0, 9.0, 2.5];
-        let q = Quality::of(&sum, &source(Bins::Probability, 0.0)).unwrap();
+        let q = Quality::from_sum(&sum, &source(Bins::Probability, 0.0)).unwrap();
         assert_eq!((q.records, q.accuracy, q.log_loss), (25.0, Some(19.0 / 25.0), 0.8));
         assert_eq!(q.auc, Some((1.0 * 5.0 + 9.0 * 15.0) / 150.0));
         let expected = (11.0 * (1.0 / 11.0 - 0.125_f64).abs() + 5.0 * 0.625 + 9.0 * 0.125) / 25.0;
         assert!((q.calibration_error.unwrap() - expected).abs() < 1e-12);
         let binomial = 1.96 * (0.76 * 0.24 / 25.0_f64).sqrt();
         assert!((q.accuracy_within.unwrap() - binomial).abs() < 1e-12);
-        let noisy = Quality::of(&sum, &source(Bins::Probability, 1.0)).unwrap();
+        let noisy = Quality::from_sum(&sum, &source(Bins::Probability, 1.0)).unwrap();
         assert!(noisy.accuracy_within.unwrap() > binomial);
-        let classes = Quality::of(&sum, &source(Bins::Confidence, 0.0)).unwrap();
+        let classes = Quality::from_sum(&sum, &source(Bins::Confidence, 0.0)).unwrap();
         assert_eq!((classes.accuracy, classes.auc), (Some(10.0 / 25.0), None));
     }
 
     #[test]
     fn nothing_is_read_off_noise_alone() {
-        assert_eq!(Quality::of(&[], &source(Bins::Probability, 1.0)), None);
-        assert_eq!(Quality::of(&[1.0; 8], &source(Bins::Probability, 1.0)), None);
-        assert_eq!(Quality::of(&[-1.0; 9], &source(Bins::Probability, 1.0)), None);
-        assert_eq!(Quality::of(&[f64::NAN; 9], &source(Bins::Probability, 1.0)), None);
+        assert_eq!(Quality::from_sum(&[], &source(Bins::Probability, 1.0)), None);
+        assert_eq!(Quality::from_sum(&[1.0; 8], &source(Bins::Probability, 1.0)), None);
+        assert_eq!(Quality::from_sum(&[-1.0; 9], &source(Bins::Probability, 1.0)), None);
+        assert_eq!(Quality::from_sum(&[f64::NAN; 9], &source(Bins::Probability, 1.0)), None);
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::bins::Bins;
 use super::counts::Counts;
 use super::keep::Keep;
-use super::{DEVIANCE, LOSS_CAP, Measures, SQUARED_ERROR};
+use super::{DEVIANCE, EvaluationKind, LOSS_CAP, SQUARED_ERROR};
 use crate::spec::{SpecError, require};
 
 /// The metric by which evaluations are compared.
@@ -51,7 +51,7 @@ pub struct Reading {
 
 /// A job's rules for early stopping and model selection.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-pub struct Rules {
+pub struct SelectionRules {
     /// The metric by which evaluations are compared.
     pub metric: Metric,
     /// Evaluations without progress after which the job ends; `None`: it goes on to its last round.
@@ -106,12 +106,16 @@ impl Metric {
 }
 
 impl StoppingSpec {
-    pub(super) fn validate(&self, measures: Measures) -> Result<(), SpecError> {
+    pub(super) fn validate(&self, measures: EvaluationKind) -> Result<(), SpecError> {
         let (field, problem) = ("stopping.metric", "\"auc\" needs a binary label; use log_loss");
-        require(self.metric != Metric::Auc || measures == Measures::Binary, field, problem)?;
+        require(self.metric != Metric::Auc || measures == EvaluationKind::Binary, field, problem)?;
         let problem =
             "numeric targets have no accuracy; use log_loss, which is their squared error";
-        require(self.metric != Metric::Accuracy || measures != Measures::Numbers, field, problem)?;
+        require(
+            self.metric != Metric::Accuracy || measures != EvaluationKind::Numbers,
+            field,
+            problem,
+        )?;
         let patience = (1..=1000).contains(&self.patience);
         require(patience, "stopping.patience", "must be between 1 and 1000")?;
         let improvement = self.min_improvement.is_none_or(|m| (0.0..=LOSS_CAP).contains(&m));
@@ -119,13 +123,15 @@ impl StoppingSpec {
     }
 }
 
-impl Rules {
+impl SelectionRules {
     /// Returns the metric's display name.
     #[must_use]
-    pub fn measure(&self) -> &'static str {
+    pub fn metric_name(&self) -> &'static str {
         match (self.metric, self.bins) {
-            (Metric::LogLoss, Bins::Numbers | Bins::Amounts { counts: false, .. }) => SQUARED_ERROR,
-            (Metric::LogLoss, Bins::Amounts { counts: true, .. }) => DEVIANCE,
+            (Metric::LogLoss, Bins::Numbers | Bins::Regression { counts: false, .. }) => {
+                SQUARED_ERROR
+            }
+            (Metric::LogLoss, Bins::Regression { counts: true, .. }) => DEVIANCE,
             (metric, _) => metric.name(),
         }
     }
@@ -140,7 +146,8 @@ impl Rules {
     #[must_use]
     pub fn reading(&self, sum: &[i64]) -> Option<Reading> {
         let values = self.in_records(sum);
-        let counts = Counts::of(&values, self.bins).filter(|c| c.stands_out(self.sigma))?;
+        let counts =
+            Counts::from_sum(&values, self.bins).filter(|c| c.exceeds_noise(self.sigma))?;
         Some(match self.metric {
             Metric::LogLoss => {
                 Reading { value: counts.log_loss(), noise: counts.log_loss_noise(self.sigma) }
@@ -149,7 +156,9 @@ impl Rules {
                 Reading { value: counts.accuracy(), noise: counts.accuracy_noise(self.sigma) }
             }
             // Evaluations of manifest version 1 keep their original interpretation.
-            Metric::Auc if self.bins == Bins::LogOdds && !counts.classes_stand_out(self.sigma) => {
+            Metric::Auc
+                if self.bins == Bins::LogOdds && !counts.classes_exceed_noise(self.sigma) =>
+            {
                 return None;
             }
             Metric::Auc => Reading { value: counts.auc()?, noise: counts.auc_noise(self.sigma)? },
@@ -166,7 +175,7 @@ impl Rules {
     /// Applies the rules to the sums in order, ignoring any after the stop. The first usable reading counts as
     /// progress; a reading dominated by noise does not.
     #[must_use]
-    pub fn judge<S: AsRef<[i64]>>(&self, sums: &[S]) -> StoppingState {
+    pub fn evaluate<S: AsRef<[i64]>>(&self, sums: &[S]) -> StoppingState {
         let mut state = StoppingState::default();
         let (mut reference, mut best): (Option<Reading>, Option<Reading>) = (None, None);
         for (i, sum) in sums.iter().enumerate() {
@@ -198,10 +207,10 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn rules(patience: Option<u32>, min_improvement: Option<f64>, sigma: f64) -> Rules {
+    fn rules(patience: Option<u32>, min_improvement: Option<f64>, sigma: f64) -> SelectionRules {
         let metric = Metric::Accuracy;
         let keep = Keep::Best;
-        Rules {
+        SelectionRules {
             metric,
             patience,
             min_improvement,
@@ -221,18 +230,19 @@ mod tests {
     #[test]
     fn what_cannot_be_read_is_not_the_best() {
         let metric = Metric::LogLoss;
-        let rules = Rules { metric, ..rules(None, None, 20.0) };
+        let rules = SelectionRules { metric, ..rules(None, None, 20.0) };
         let good = sum(700);
         let drowned = vec![200, 0, 0, 200, -100];
         let mut poisoned = sum(700);
         poisoned[4] = -1_000_000;
-        assert_eq!(rules.judge(&[good, drowned, poisoned]).best, Some(0));
+        assert_eq!(rules.evaluate(&[good, drowned, poisoned]).best, Some(0));
     }
 
     #[test]
     fn slow_progress_counts_and_standing_still_ends_the_job() {
         let rules = rules(Some(2), Some(0.01), 0.0);
-        let of = |rights: &[i64]| rules.judge(&rights.iter().map(|r| sum(*r)).collect::<Vec<_>>());
+        let of =
+            |rights: &[i64]| rules.evaluate(&rights.iter().map(|r| sum(*r)).collect::<Vec<_>>());
         // Each step gains about half a point, so every second evaluation counts as progress over the last one that
         // did.
         let slow = of(&[700, 706, 712, 718, 724, 730]);
@@ -250,15 +260,15 @@ mod tests {
     fn what_drowned_in_noise_is_no_progress_and_never_best() {
         let rules = rules(Some(2), None, 1.0);
         let drowned = vec![-900, 100, 100, -900, 0];
-        assert_eq!(rules.judge(&[drowned.clone(), sum(700)]).best, Some(1));
-        assert!(rules.judge(&[drowned.clone(), drowned.clone()]).stops);
-        assert_eq!(rules.judge(&[drowned]).best, None);
+        assert_eq!(rules.evaluate(&[drowned.clone(), sum(700)]).best, Some(1));
+        assert!(rules.evaluate(&[drowned.clone(), drowned.clone()]).stops);
+        assert_eq!(rules.evaluate(&[drowned]).best, None);
     }
 
     /// With ten positives and noise of 40, any apparent ranking is noise.
     #[test]
     fn a_class_that_noise_made_gives_no_auc() {
-        let rules = Rules {
+        let rules = SelectionRules {
             metric: Metric::Auc,
             bins: Bins::LogOdds,
             scale: 1.0,
@@ -271,11 +281,11 @@ mod tests {
 
     #[test]
     fn a_lower_loss_is_better() {
-        let rules = Rules { metric: Metric::LogLoss, ..rules(Some(1), Some(0.01), 0.0) };
+        let rules = SelectionRules { metric: Metric::LogLoss, ..rules(Some(1), Some(0.01), 0.0) };
         let with = |loss: i64| vec![4000, 1000, 1000, 4000, loss];
-        assert!(!rules.judge(&[with(900), with(800)]).stops);
+        assert!(!rules.evaluate(&[with(900), with(800)]).stops);
         assert_eq!(
-            rules.judge(&[with(800), with(900)]),
+            rules.evaluate(&[with(800), with(900)]),
             StoppingState { best: Some(0), stale: 1, stops: true }
         );
     }
@@ -298,9 +308,10 @@ mod tests {
             sum(700).into_iter().map(|v| noise(v, uniform(), uniform())).collect()
         };
         for metric in [Metric::Accuracy, Metric::LogLoss, Metric::Auc] {
-            let rules = Rules { metric, ..rules(Some(1), None, sigma) };
+            let rules = SelectionRules { metric, ..rules(Some(1), None, sigma) };
             let trials = 4000;
-            let progress = (0..trials).filter(|_| !rules.judge(&[noisy(), noisy()]).stops).count();
+            let progress =
+                (0..trials).filter(|_| !rules.evaluate(&[noisy(), noisy()]).stops).count();
             // The limit is 2.5 % plus four binomial standard deviations.
             assert!(progress <= 140 && progress > 30, "{metric:?}: {progress} of {trials}");
         }
@@ -309,12 +320,13 @@ mod tests {
     #[test]
     fn a_lower_squared_error_is_better_and_called_so() {
         let bins = Bins::Numbers;
-        let rules = Rules { metric: Metric::LogLoss, bins, ..rules(Some(1), Some(0.01), 0.0) };
+        let rules =
+            SelectionRules { metric: Metric::LogLoss, bins, ..rules(Some(1), Some(0.01), 0.0) };
         let with = |error: i64| vec![10_000, 0, error];
-        assert!(!rules.judge(&[with(900), with(800)]).stops);
-        assert_eq!(rules.judge(&[with(800), with(900)]).best, Some(0));
-        assert_eq!((rules.measure(), rules.metric.name()), (SQUARED_ERROR, "log_loss"));
-        assert_eq!(Rules { bins: Bins::Confidence, ..rules }.measure(), "log_loss");
+        assert!(!rules.evaluate(&[with(900), with(800)]).stops);
+        assert_eq!(rules.evaluate(&[with(800), with(900)]).best, Some(0));
+        assert_eq!((rules.metric_name(), rules.metric.name()), (SQUARED_ERROR, "log_loss"));
+        assert_eq!(SelectionRules { bins: Bins::Confidence, ..rules }.metric_name(), "log_loss");
     }
 
     proptest! {
@@ -331,12 +343,12 @@ mod tests {
                 Just(Metric::LogLoss), Just(Metric::Accuracy), Just(Metric::Auc),
             ],
         ) {
-            let rules = Rules { metric, ..rules(patience, min_improvement, sigma) };
-            let whole = rules.judge(&sums);
-            prop_assert_eq!(whole, rules.judge(&sums.clone()));
+            let rules = SelectionRules { metric, ..rules(patience, min_improvement, sigma) };
+            let whole = rules.evaluate(&sums);
+            prop_assert_eq!(whole, rules.evaluate(&sums.clone()));
             let mut stopped: Option<StoppingState> = None;
             for n in 0..=sums.len() {
-                let now = rules.judge(&sums[..n]);
+                let now = rules.evaluate(&sums[..n]);
                 prop_assert!(now.best.is_none_or(|best| best < n));
                 if let Some(before) = stopped {
                     prop_assert_eq!(now, before);

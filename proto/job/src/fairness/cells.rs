@@ -4,7 +4,7 @@ use crate::spec::{GroupSpec, JobSpec};
 
 /// Coordinates per group: true negatives, false positives, false negatives, true positives, and the sum of predicted
 /// probabilities.
-const EACH: usize = 5;
+const COORDINATES_PER_GROUP: usize = 5;
 
 /// The vector layout: for each group column, the coordinates of every group, with "other" last.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,7 +26,7 @@ pub(super) struct Counts {
 impl Cells {
     /// Builds the layout for a job with a `fairness` section.
     #[must_use]
-    pub fn of(spec: &JobSpec) -> Self {
+    pub fn from_spec(spec: &JobSpec) -> Self {
         let threshold = spec.fairness.as_ref().map_or(0.5, |fairness| fairness.threshold);
         Self::new(threshold, &spec.data.groups)
     }
@@ -38,7 +38,7 @@ impl Cells {
     /// Coordinates of the sum.
     #[must_use]
     pub fn coordinates(&self) -> usize {
-        self.groups.iter().sum::<usize>() * EACH
+        self.groups.iter().sum::<usize>() * COORDINATES_PER_GROUP
     }
 
     /// Returns the L2 sensitivity: per column, a record adds one count and one probability.
@@ -56,20 +56,20 @@ impl Cells {
         let place = 2 * usize::from(label) + usize::from(probability >= self.threshold);
         let mut first = 0;
         for (count, group) in self.groups.iter().zip(groups) {
-            let at = first + usize::from(*group).min(count - 1) * EACH;
-            if let Some([counts @ .., predicted]) = out.get_mut(at..at + EACH) {
+            let at = first + usize::from(*group).min(count - 1) * COORDINATES_PER_GROUP;
+            if let Some([counts @ .., predicted]) = out.get_mut(at..at + COORDINATES_PER_GROUP) {
                 counts[place] += 1.0;
                 *predicted += probability;
             }
-            first += count * EACH;
+            first += count * COORDINATES_PER_GROUP;
         }
     }
 
     /// Extracts one group's counts from a sum in records.
     pub(super) fn counts(&self, sum: &[f64], column: usize, group: usize) -> Counts {
         let before: usize = self.groups.iter().take(column).sum();
-        let at = (before + group) * EACH;
-        match sum.get(at..at + EACH) {
+        let at = (before + group) * COORDINATES_PER_GROUP;
+        match sum.get(at..at + COORDINATES_PER_GROUP) {
             Some(&[a, b, c, d, predicted]) => Counts { records: [[a, b], [c, d]], predicted },
             _ => Counts::default(),
         }
@@ -78,17 +78,17 @@ impl Cells {
 
 impl Counts {
     /// Returns the total number of records.
-    pub(super) fn all(&self) -> f64 {
+    pub(super) fn total(&self) -> f64 {
         self.records.iter().flatten().sum()
     }
 
     /// Returns the number of records with this label, or of all records for `None`.
-    pub(super) fn with(&self, label: Option<bool>) -> f64 {
+    pub(super) fn with_label(&self, label: Option<bool>) -> f64 {
         let [negatives, positives] = self.records;
         match label {
             Some(true) => positives.iter().sum(),
             Some(false) => negatives.iter().sum(),
-            None => self.all(),
+            None => self.total(),
         }
     }
 }
@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn a_record_counts_once_in_each_column() {
-        let cells = Cells::of(job("").spec());
-        assert_eq!(cells.coordinates(), (3 + 4) * EACH);
+        let cells = Cells::from_spec(job("").spec());
+        assert_eq!(cells.coordinates(), (3 + 4) * COORDINATES_PER_GROUP);
         let mut sum = vec![0.0; cells.coordinates()];
         cells.add(&[1, 2], true, 0.75, &mut sum);
         cells.add(&[1, 0], false, 0.25, &mut sum);
@@ -111,7 +111,7 @@ mod tests {
         }
         let male = Counts { records: [[1.0, 0.0], [0.0, 1.0]], predicted: 1.0 };
         assert_eq!(cells.counts(&sum, 0, 1), male);
-        assert_eq!((male.all(), male.with(Some(true))), (2.0, 1.0));
+        assert_eq!((male.total(), male.with_label(Some(true))), (2.0, 1.0));
         let other = Counts { records: [[0.0, 1.0], [0.0, 0.0]], predicted: 0.5 };
         assert_eq!((cells.counts(&sum, 0, 2), cells.counts(&sum, 1, 3)), (other, other));
         let last = Counts { records: [[0.0, 0.0], [0.0, 1.0]], predicted: 0.75 };
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn no_record_adds_more_than_the_release_counts_on() {
         let job = job("");
-        let (cells, planned) = (Cells::of(job.spec()), job.plan().fairness().unwrap());
+        let (cells, planned) = (Cells::from_spec(job.spec()), job.plan().fairness().unwrap());
         assert_eq!(planned.vector_len as usize, cells.coordinates());
         for (sex, age) in (0..4).flat_map(|sex| (0..5).map(move |age| (sex, age))) {
             for (label, p) in [(false, 0.0), (true, 0.49), (false, 0.5), (true, 1.0)] {

@@ -6,7 +6,7 @@
 
 use tributary_dp::Unit;
 
-use super::constants::{CLIP, PULL};
+use super::constants::{CLIPPED_SCORE_FACTOR, MAX_SCORE};
 use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
@@ -22,28 +22,28 @@ pub(super) struct Clipping {
 
 impl Clipping {
     /// Returns `None` if the job's attribution ignores clipping.
-    pub(super) fn of(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
+    pub(super) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
         let (norm, features) = (plan.main().clip_norm_at(state), spec.data.features.len());
-        goes_by_record(spec, plan).then_some(Self { norm, features })
+        accounts_for_clipping(spec, plan).then_some(Self { norm, features })
     }
 
     /// Returns the factor by which clipping scales a record's gradient; 1 if it is not clipped. `error` is the
     /// residual, and `length` the norm of x with its trailing 1.
-    pub(super) fn kept(&self, error: f64, length: f64) -> f64 {
+    pub(super) fn clip_factor(&self, error: f64, length: f64) -> f64 {
         (self.norm / (error.abs() * length)).min(1.0)
     }
 
     /// Returns the score bound, as a multiple of the root mean square score. Each feature adds about 1 to a record's
     /// squared norm: a standardised number on average, a category always.
-    pub(super) fn largest_score(&self) -> f64 {
+    pub(super) fn max_score(&self) -> f64 {
         let usual_length = (1.0 + self.features as f64).sqrt();
-        CLIP.min(PULL * self.norm / usual_length)
+        MAX_SCORE.min(CLIPPED_SCORE_FACTOR * self.norm / usual_length)
     }
 }
 
 /// Whether attribution accounts for clipping. The manifest version must support it, and clipping must be computable
 /// from one record: no hidden layers, and no joint clipping of a person's records.
-pub(crate) fn goes_by_record(spec: &JobSpec, plan: &Plan) -> bool {
+pub(crate) fn accounts_for_clipping(spec: &JobSpec, plan: &Plan) -> bool {
     let training = plan.main();
     let layer = spec.model.family().last_layer(spec.data.input_width());
     let is_by_record = layer.is_some_and(|layer| layer.is_whole) && training.unit == Unit::Record;
@@ -65,7 +65,7 @@ mod tests {
         for (error, length, kept) in
             [(0.8, 2.5, 0.5), (-0.8, 2.5, 0.5), (0.2, 2.5, 1.0), (0.0, 2.5, 1.0)]
         {
-            let found = clipping.kept(error, length);
+            let found = clipping.clip_factor(error, length);
             assert!((found - kept).abs() < 1e-12, "{error} {length}: {found}");
         }
     }
@@ -74,7 +74,7 @@ mod tests {
     fn the_largest_score_follows_the_clip_norm_up_to_what_whole_gradients_have() {
         // 2 / sqrt(1 + 3), 1 / sqrt(1 + 3), 6 / sqrt(1 + 6) = 2.27.
         for (norm, features, largest) in [(1.0, 3, 1.0), (0.5, 3, 0.5), (3.0, 6, 1.5)] {
-            assert_eq!(Clipping { norm, features }.largest_score(), largest, "{norm} {features}");
+            assert_eq!(Clipping { norm, features }.max_score(), largest, "{norm} {features}");
         }
     }
 
@@ -89,7 +89,7 @@ mod tests {
             .replace("[data]\n", "[data]\nperson_column = \"who\"\n");
         let of = |job: &Job, factor: Option<f64>| {
             let state = ModelState { clip_factor: factor, ..job.initial_state() };
-            Clipping::of(job.spec(), job.plan(), &state)
+            Clipping::from_state(job.spec(), job.plan(), &state)
         };
         assert_eq!(of(&job(&whole), None), Some(Clipping { norm: 1.0, features: 2 }));
         assert_eq!(of(&job(&adaptive), Some(0.5)), Some(Clipping { norm: 0.5, features: 2 }));

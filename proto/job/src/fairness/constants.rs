@@ -3,39 +3,39 @@
 
 /// A count is usable if it is this many noise standard deviations above zero. Ratios with it as denominator are then
 /// accurate to a fifth, and first-order intervals are valid.
-pub(super) const STANDS_OUT: f64 = 5.0;
+pub(super) const MIN_SIGNAL_TO_NOISE: f64 = 5.0;
 
 /// Maximum last-layer inputs, including the bias, for direction and attribution rounds. This gives 80,600 coordinates.
 pub(super) const MAX_WIDTH: usize = 400;
 
 /// Noise multiplier of the direction and attribution rounds relative to the fairness round. They sum over all records
 /// rather than per group, so they remain usable at a quarter of the privacy cost.
-pub(crate) const FURTHER_NOISE: f64 = 2.0;
+pub(crate) const ATTRIBUTION_NOISE_FACTOR: f64 = 2.0;
 
 /// Weight of a record's outer product in the direction round, and of its score in the attribution round. It is the most
 /// that a record adds to one coordinate.
-pub(crate) const MAIN: f64 = 0.8;
+pub(crate) const PRIMARY_WEIGHT: f64 = 0.8;
 
 /// Weight of the remaining part: the record's gradient or count. The squares of both weights sum to 1, so a record's
 /// norm is at most 1 in both rounds.
-pub(super) const SIDE: f64 = 0.6;
+pub(super) const SECONDARY_WEIGHT: f64 = 0.6;
 
 /// Margin of the ridge, in noise standard deviations, above the noise matrix's expected largest eigenvalue of
 /// `sqrt(2 width)` standard deviations.
-pub(super) const MARGIN: f64 = 3.0;
+pub(super) const RIDGE_MARGIN: f64 = 3.0;
 
 /// Minimum ridge as a fraction of the trace. Without it, an unused category makes the matrix singular.
-pub(super) const LEAST_RIDGE: f64 = 1e-6;
+pub(super) const MIN_RIDGE: f64 = 1e-6;
 
 /// Maximum number of times that the ridge is doubled to make the matrix positive definite.
-pub(super) const DOUBLINGS: u32 = 40;
+pub(super) const MAX_RIDGE_DOUBLINGS: u32 = 40;
 
 /// Score bound, as a multiple of the root mean square score. Few records exceed it.
-pub(super) const CLIP: f64 = 1.5;
+pub(super) const MAX_SCORE: f64 = 1.5;
 
 /// Score bound under gradient clipping, from version 8, as a multiple of the clipped residual of a record of typical
-/// norm. If the result is below [`CLIP`], scores have less noise.
-pub(super) const PULL: f64 = 2.0;
+/// norm. If the result is below [`MAX_SCORE`], scores have less noise.
+pub(super) const CLIPPED_SCORE_FACTOR: f64 = 2.0;
 
 /// Relative standard deviation of the first-order approximation error in a predicted change of the gap.
-pub(super) const FIRST_ORDER: f64 = 0.1;
+pub(super) const FIRST_ORDER_ERROR: f64 = 0.1;

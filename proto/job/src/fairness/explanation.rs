@@ -1,14 +1,18 @@
 //! Explains the verdict on a gate criterion. The text is stored in model cards, so never reword it.
 
-use super::gate::Line;
+use super::gate::Criterion;
 use super::pair::{Pair, Remedy, Verdict};
 
 /// Needing more than this multiple of the records counts as infeasible.
-const OUT_OF_REACH: f64 = 1000.0;
+const MAX_FEASIBLE_FACTOR: f64 = 1000.0;
 
 /// Returns the explanation as a sentence without a full stop. `name` maps a group's index to its name; `noise` is the
 /// job's noise multiplier.
-pub(super) fn why(line: &Line<'_>, name: &dyn Fn(usize) -> String, noise: f64) -> String {
+pub(super) fn explain_verdict(
+    line: &Criterion<'_>,
+    name: &dyn Fn(usize) -> String,
+    noise: f64,
+) -> String {
     let verdict = line.verdict();
     let certain = "whatever noise and the choice of records have done";
     match (&line.worst, verdict) {
@@ -17,7 +21,7 @@ pub(super) fn why(line: &Line<'_>, name: &dyn Fn(usize) -> String, noise: f64) -
         }
         (Some(_), Verdict::Pass) => format!("no two groups are too far apart, {certain}"),
         (worst, _) => {
-            let few = line.few.iter().map(|(group, few)| {
+            let few = line.small_groups.iter().map(|(group, few)| {
                 let (name, records) = (name(*group), few.records.max(0.0).floor());
                 format!("{name} (about {records:.0}, {:.0} are needed)", few.needed.ceil())
             });
@@ -31,17 +35,17 @@ pub(super) fn why(line: &Line<'_>, name: &dyn Fn(usize) -> String, noise: f64) -
             let few =
                 (!few.is_empty()).then(|| format!("too few {kind}records of {}", few.join(", ")));
             let open = worst.filter(|pair| pair.verdict == Verdict::Inconclusive);
-            let open = open.map(|pair| undecided(&pair, name, noise));
+            let open = open.map(|pair| explain_inconclusive(&pair, name, noise));
             let reasons: Vec<String> = few.into_iter().chain(open).collect();
             reasons.join("; ")
         }
     }
 }
 
-fn undecided(pair: &Pair, name: &dyn Fn(usize) -> String, noise: f64) -> String {
+fn explain_inconclusive(pair: &Pair, name: &dyn Fn(usize) -> String, noise: f64) -> String {
     let (low, high) = (name(pair.low), name(pair.high));
     let Remedy { records, noise: less } = pair.remedy();
-    if !records.is_finite() || records > OUT_OF_REACH {
+    if !records.is_finite() || records > MAX_FEASIBLE_FACTOR {
         return format!(
             "{low} and {high} are just as far apart as they may be: no number of records decides that"
         );

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::cells::{Cells, Counts};
-use super::rates::{Rate, Source};
+use super::rates::{Rate, RateParameters};
 use super::spec::Metric;
 use crate::evaluation::Interval;
 use crate::spec::GroupSpec;
@@ -42,30 +42,30 @@ pub(super) fn figures(
     columns: &[GroupSpec],
     cells: &Cells,
     records: &[f64],
-    source: &Source,
+    source: &RateParameters,
 ) -> Vec<GroupFigures> {
-    let of = |(column, groups): (usize, &GroupSpec)| {
+    let column_figures = |(column, groups): (usize, &GroupSpec)| {
         let names = groups.names().into_iter().chain([OTHER.to_owned()]);
-        let figure = |(group, name)| of_group(name, &cells.counts(records, column, group), source);
+        let figure =
+            |(group, name)| group_figure(name, &cells.counts(records, column, group), source);
         let groups_of = names.enumerate().map(figure).collect();
         GroupFigures { column: groups.column.clone(), groups: groups_of }
     };
-    columns.iter().enumerate().map(of).collect()
+    columns.iter().enumerate().map(column_figures).collect()
 }
 
-fn of_group(name: String, counts: &Counts, source: &Source) -> GroupFigure {
+fn group_figure(name: String, counts: &Counts, source: &RateParameters) -> GroupFigure {
     let figure = |metric: Metric| {
-        let rate = Rate::of(metric, counts, source).ok()?;
-        let within = source.deviations * rate.variance().sqrt();
-        let least = if metric == Metric::Calibration { -1.0 } else { 0.0 };
-        let [value, low, high] =
-            [0.0, -within, within].map(|by| (rate.value + by).clamp(least, 1.0));
+        let rate = Rate::from_counts(metric, counts, source).ok()?;
+        let margin = source.deviations * rate.variance().sqrt();
+        let min = if metric == Metric::Calibration { -1.0 } else { 0.0 };
+        let [value, low, high] = [0.0, -margin, margin].map(|by| (rate.value + by).clamp(min, 1.0));
         Some((metric, Interval { value, low, high }))
     };
     GroupFigure {
         name,
-        records: counts.all().max(0.0),
-        positives: counts.with(Some(true)).max(0.0),
+        records: counts.total().max(0.0),
+        positives: counts.with_label(Some(true)).max(0.0),
         figures: Metric::ALL.into_iter().filter_map(figure).collect(),
     }
 }

@@ -19,11 +19,11 @@ mod solve;
 mod spec;
 
 pub use cells::Cells;
-pub(crate) use clipping::goes_by_record;
-pub(crate) use constants::{FURTHER_NOISE, MAIN};
+pub(crate) use clipping::accounts_for_clipping;
+pub(crate) use constants::{ATTRIBUTION_NOISE_FACTOR, PRIMARY_WEIGHT};
 pub use direction::Direction;
 pub use figures::{GroupFigure, GroupFigures, OTHER};
-pub use gate::{Checked, Gate, GateLine};
+pub use gate::{Gate, GateLine, GateResult};
 pub use pair::Verdict;
 pub(crate) use scores::mean_score;
 pub use scores::{AgencyPart, Attribution, Scores};

@@ -32,7 +32,7 @@ pub(super) struct Pair {
     /// The amount by which the bound is exceeded; negative if it is met.
     pub(super) excess: f64,
     /// Distance from the bound divided by the margin of error. The verdict is conclusive from 1.
-    reach: f64,
+    decisiveness: f64,
     /// The fraction of the variance that is due to noise.
     noise: f64,
 }
@@ -47,13 +47,14 @@ pub(super) struct Remedy {
 }
 
 impl Pair {
-    pub(super) fn of(line: &GateSpec, groups: [(usize, Rate); 2], deviations: f64) -> Self {
+    pub(super) fn compare(line: &GateSpec, groups: [(usize, Rate); 2], deviations: f64) -> Self {
         let [one, other] = groups;
         let is_lower = one.1.value <= other.1.value;
-        let ((low, least), (high, most)) = if is_lower { (one, other) } else { (other, one) };
+        let ((low, low_rate), (high, high_rate)) =
+            if is_lower { (one, other) } else { (other, one) };
         let interval = match line.ratio {
-            None => difference(&least, &most, deviations, widest(line.metric)),
-            Some(_) => ratio(&least, &most, deviations),
+            None => difference(&low_rate, &high_rate, deviations, max_difference(line.metric)),
+            Some(_) => ratio(&low_rate, &high_rate, deviations),
         };
         let Interval { value, low: from, high: to } = interval;
         let (excess, holds, breaks) = match (line.difference, line.ratio) {
@@ -73,16 +74,17 @@ impl Pair {
             Some(ratio) => (ratio, 0.0),
             None => (1.0, line.difference.unwrap_or_default()),
         };
-        let noise = least.noise + weight * weight * most.noise;
-        let variance = noise + least.chosen + weight * weight * most.chosen;
+        let noise = low_rate.noise + weight * weight * high_rate.noise;
+        let variance = noise + low_rate.sampling + weight * weight * high_rate.sampling;
         let variance = variance.max(f64::MIN_POSITIVE);
-        let beyond = weight * most.value - least.value - apart;
-        let mut reach = beyond.abs() / (deviations * variance.sqrt());
+        let beyond = weight * high_rate.value - low_rate.value - apart;
+        let mut decisiveness = beyond.abs() / (deviations * variance.sqrt());
         if line.ratio.is_some() {
             // A ratio is also inconclusive while the higher rate may be zero.
-            reach = reach.min(most.value / (deviations * most.variance().sqrt()));
+            decisiveness =
+                decisiveness.min(high_rate.value / (deviations * high_rate.variance().sqrt()));
         }
-        Self { low, high, verdict, interval, excess, reach, noise: noise / variance }
+        Self { low, high, verdict, interval, excess, decisiveness, noise: noise / variance }
     }
 
     /// Whether this pair has a worse verdict than `other`, or the same verdict and a larger excess.
@@ -94,24 +96,24 @@ impl Pair {
     /// Computes the change that would move the whole interval to one side of the bound, with the estimates fixed.
     /// Sampling variance falls as 1/n and noise variance as 1/n^2.
     pub(super) fn remedy(&self) -> Remedy {
-        let (wanted, chosen) = (self.reach * self.reach, 1.0 - self.noise);
-        let root = (chosen * chosen + 4.0 * wanted * self.noise).sqrt();
-        let records = ((chosen + root) / (2.0 * wanted)).max(1.0);
-        let less = (wanted - chosen) / self.noise;
+        let (wanted, sampling_share) = (self.decisiveness * self.decisiveness, 1.0 - self.noise);
+        let root = (sampling_share * sampling_share + 4.0 * wanted * self.noise).sqrt();
+        let records = ((sampling_share + root) / (2.0 * wanted)).max(1.0);
+        let less = (wanted - sampling_share) / self.noise;
         Remedy { records, noise: (less > 0.0 && less < 1.0).then(|| less.sqrt()) }
     }
 }
 
 /// Returns the largest possible difference: 1 for rates, and 2 for calibration, which ranges from -1 to 1.
-fn widest(metric: Metric) -> f64 {
+fn max_difference(metric: Metric) -> f64 {
     if metric == Metric::Calibration { 2.0 } else { 1.0 }
 }
 
 /// How far the higher rate is above the lower one, `widest` at most.
 fn difference(low: &Rate, high: &Rate, deviations: f64, widest: f64) -> Interval {
     let value = high.value - low.value;
-    let within = deviations * (low.variance() + high.variance()).sqrt();
-    let [value, low, high] = [0.0, -within, within].map(|by| (value + by).clamp(0.0, widest));
+    let margin = deviations * (low.variance() + high.variance()).sqrt();
+    let [value, low, high] = [0.0, -margin, margin].map(|by| (value + by).clamp(0.0, widest));
     Interval { value, low, high }
 }
 
@@ -139,16 +141,16 @@ mod tests {
     use super::*;
 
     fn rate(value: f64, deviation: f64) -> Rate {
-        Rate { value, chosen: deviation * deviation, noise: 0.0 }
+        Rate { value, sampling: deviation * deviation, noise: 0.0 }
     }
 
     fn line(difference: Option<f64>, ratio: Option<f64>) -> GateSpec {
         GateSpec { metric: Metric::SelectionRate, by: "sex".into(), difference, ratio }
     }
 
-    fn of(line: &GateSpec, low: Rate, high: Rate) -> Pair {
-        let pair = Pair::of(line, [(0, low), (1, high)], 2.0);
-        let turned = Pair::of(line, [(1, high), (0, low)], 2.0);
+    fn compare_rates(line: &GateSpec, low: Rate, high: Rate) -> Pair {
+        let pair = Pair::compare(line, [(0, low), (1, high)], 2.0);
+        let turned = Pair::compare(line, [(1, high), (0, low)], 2.0);
         assert!(low.value == high.value || pair == turned);
         pair
     }
@@ -166,8 +168,8 @@ mod tests {
             (0.00, 0.00, 0.001, Pass, Inconclusive),
         ] {
             let (low, high) = (rate(low, deviation), rate(high, deviation));
-            let difference = of(&line(Some(0.1), None), low, high);
-            let ratio = of(&line(None, Some(0.8)), low, high);
+            let difference = compare_rates(&line(Some(0.1), None), low, high);
+            let ratio = compare_rates(&line(None, Some(0.8)), low, high);
             assert_eq!((difference.verdict, ratio.verdict), (by_difference, by_ratio), "{low:?}");
             for Interval { value, low, high } in [difference.interval, ratio.interval] {
                 assert!(0.0 <= low && low <= value && value <= high, "{low} {value} {high}");
@@ -189,9 +191,9 @@ mod tests {
     #[test]
     fn nobody_is_further_apart_than_possible() {
         let (none, all) = (rate(0.05, 0.2), rate(0.95, 0.2));
-        assert_eq!(of(&line(Some(0.1), None), none, all).interval.high, 1.0);
+        assert_eq!(compare_rates(&line(Some(0.1), None), none, all).interval.high, 1.0);
         let calibration = GateSpec { metric: Metric::Calibration, ..line(Some(0.1), None) };
-        assert!(of(&calibration, rate(-0.5, 0.1), rate(0.5, 0.1)).interval.high > 1.1);
+        assert!(compare_rates(&calibration, rate(-0.5, 0.1), rate(0.5, 0.1)).interval.high > 1.1);
     }
 
     /// The point estimate is the ratio of the rates even if the interval is uninformative.
@@ -199,7 +201,7 @@ mod tests {
     fn a_ratio_of_rates_near_zero_is_known_with_more_records() {
         let with = |records: f64| {
             let deviation = 0.003 / records.sqrt();
-            of(&line(None, Some(0.8)), rate(0.001, deviation), rate(0.004, deviation))
+            compare_rates(&line(None, Some(0.8)), rate(0.001, deviation), rate(0.004, deviation))
         };
         let pair = with(1.0);
         assert_eq!(pair.interval, Interval { value: 0.25, low: 0.0, high: 1.0 });
@@ -215,10 +217,10 @@ mod tests {
         let with = |records: f64, noise: f64| {
             let of = |value: f64| Rate {
                 value,
-                chosen: 1e-3 / records,
+                sampling: 1e-3 / records,
                 noise: 2e-3 * noise * noise / (records * records),
             };
-            Pair::of(&line(Some(0.1), None), [(0, of(0.3)), (1, of(0.36))], 2.0)
+            Pair::compare(&line(Some(0.1), None), [(0, of(0.3)), (1, of(0.36))], 2.0)
         };
         let (pair, none) = (with(1.0, 1.0), with(1.0, 0.0));
         assert_eq!(pair.verdict, Verdict::Inconclusive);

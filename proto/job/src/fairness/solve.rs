@@ -4,11 +4,11 @@
 //! A matrix is given as its upper triangle: each row starts at the diagonal.
 
 /// The Cholesky factor U of a matrix `U^T U`.
-pub(super) struct Root(Vec<Vec<f64>>);
+pub(super) struct Cholesky(Vec<Vec<f64>>);
 
-impl Root {
+impl Cholesky {
     /// Factorises a matrix with `ridge` added to its diagonal; `None` if that is not positive definite.
-    pub(super) fn of(matrix: &[Vec<f64>], ridge: f64) -> Option<Self> {
+    pub(super) fn factorise(matrix: &[Vec<f64>], ridge: f64) -> Option<Self> {
         let mut rows = matrix.to_vec();
         for i in 0..rows.len() {
             let (done, rest) = rows.split_at_mut_checked(i + 1)?;
@@ -23,7 +23,7 @@ impl Root {
             for (k, further) in rest.iter_mut().enumerate() {
                 let others = row.get(k + 1..)?;
                 let factor = *others.first()?;
-                further.iter_mut().zip(others).for_each(|(to, of)| *to -= factor * of);
+                further.iter_mut().zip(others).for_each(|(to, entry)| *to -= factor * entry);
             }
         }
         Some(Self(rows))
@@ -36,12 +36,12 @@ impl Root {
             let (done, rest) = x.split_at_mut_checked(i + 1)?;
             let (value, (diagonal, others)) = (done.last_mut()?, row.split_first()?);
             *value /= diagonal;
-            rest.iter_mut().zip(others).for_each(|(to, of)| *to -= of * *value);
+            rest.iter_mut().zip(others).for_each(|(to, entry)| *to -= entry * *value);
         }
         for (i, row) in self.0.iter().enumerate().rev() {
             let (done, rest) = x.split_at_mut_checked(i + 1)?;
             let (value, (diagonal, others)) = (done.last_mut()?, row.split_first()?);
-            let known: f64 = others.iter().zip(rest.iter()).map(|(of, x)| of * x).sum();
+            let known: f64 = others.iter().zip(rest.iter()).map(|(entry, x)| entry * x).sum();
             *value = (*value - known) / diagonal;
         }
         x.iter().all(|value| value.is_finite()).then_some(x)
@@ -74,11 +74,15 @@ mod tests {
         // [[4, 2, 0], [2, 5, 4], [0, 4, 9]]
         let matrix = [vec![4.0, 2.0, 0.0], vec![5.0, 4.0], vec![9.0]];
         close(&product(&matrix, &[1.0, 2.0, 3.0]), [8.0, 24.0, 35.0]);
-        let solved = |ridge, right: &[f64]| Root::of(&matrix, ridge).unwrap().solve(right).unwrap();
+        let solved = |ridge, right: &[f64]| {
+            Cholesky::factorise(&matrix, ridge).unwrap().solve(right).unwrap()
+        };
         close(&solved(0.0, &[8.0, 24.0, 35.0]), [1.0, 2.0, 3.0]);
         close(&solved(1.0, &[9.0, 26.0, 38.0]), [1.0, 2.0, 3.0]);
         let flat = [vec![1.0, 1.0], vec![1.0]];
-        assert!(Root::of(&flat, 0.0).is_none() && Root::of(&flat, 0.1).is_some());
-        assert!(Root::of(&[vec![f64::NAN]], 1.0).is_none());
+        assert!(
+            Cholesky::factorise(&flat, 0.0).is_none() && Cholesky::factorise(&flat, 0.1).is_some()
+        );
+        assert!(Cholesky::factorise(&[vec![f64::NAN]], 1.0).is_none());
     }
 }

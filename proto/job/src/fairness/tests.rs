@@ -35,7 +35,7 @@ pub(crate) fn job(more: &str) -> Job {
 
 /// A fairness sum with the given true positive rates for 10,000 positive women and men each.
 fn counted(job: &Job, found: [f64; 2]) -> Vec<i64> {
-    let (cells, planned) = (Cells::of(job.spec()), job.plan().fairness().unwrap());
+    let (cells, planned) = (Cells::from_spec(job.spec()), job.plan().fairness().unwrap());
     let mut sum = vec![0.0; cells.coordinates()];
     for (sex, found) in (0..).zip(found) {
         for (label, probability, records) in [
@@ -78,13 +78,16 @@ fn what_compares_groups_comes_last_whatever_comes_before() {
     for (text, goes_on, before) in
         [(&once, false, 12), (&once, true, 11), (&often, false, 14), (&often, true, 13)]
     {
-        let schedule = Schedule::of(&JobSpec::from_toml(text).unwrap(), goes_on);
+        let schedule = Schedule::from_spec(&JobSpec::from_toml(text).unwrap(), goes_on);
         assert_eq!(schedule.rounds(), before + 3);
         let last = (before - 1..before + 4).filter_map(|round| schedule.operation(round));
         let last: Vec<&str> = last.map(Operation::name).collect();
         assert_eq!(last, ["evaluation", "fairness", "direction", "attribution"]);
         for (rounds, checks) in (before..).zip([0, 1, 2, 3, 3]) {
-            assert_eq!((schedule.trained_in(rounds), schedule.checks_in(rounds)), (10, checks));
+            assert_eq!(
+                (schedule.trained_in(rounds), schedule.fairness_rounds_in(rounds)),
+                (10, checks)
+            );
             assert_eq!(schedule.evaluations_in(rounds), schedule.evaluations);
         }
     }
@@ -119,7 +122,7 @@ fn what_an_agency_counts_of_its_own_records_fits_however_many_agencies_there_are
     let mut spec = JobSpec::from_toml(&text(ATTRIBUTION)).unwrap();
     spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
     let plan = Plan::expected(&spec, &[100_000; 100], false).unwrap();
-    let own = plan.of(Operation::Attribution).unwrap();
+    let own = plan.for_operation(Operation::Attribution).unwrap();
     assert!(own.clamp() as f64 > 100_000.0 * own.scale(), "{} of {}", own.clamp(), own.scale());
 }
 
@@ -140,7 +143,7 @@ fn a_job_that_passes_ends_early_and_one_that_fails_goes_on() {
         assert_eq!(plan.is_settled(&state), then.is_none());
     }
     // The verdict is inconclusive, and there is no gap to attribute.
-    let length = |kind| plan.of(kind).unwrap().vector_len as usize;
+    let length = |kind| plan.for_operation(kind).unwrap().vector_len as usize;
     let nobody = run(&job, &[vec![0; length(Operation::Fairness)]]);
     assert_eq!((verdict(&nobody), next(&nobody)), (Verdict::Inconclusive, None));
     let rest = [Operation::Direction, Operation::Attribution].map(|kind| vec![0; length(kind)]);
@@ -157,7 +160,7 @@ fn a_job_that_passes_ends_early_and_one_that_fails_goes_on() {
 fn a_state_with_other_sums_is_none_of_this_job() {
     let job = job(ATTRIBUTION);
     let plan = job.plan();
-    let direction = vec![0; plan.of(Operation::Direction).unwrap().vector_len as usize];
+    let direction = vec![0; plan.for_operation(Operation::Direction).unwrap().vector_len as usize];
     let good = run(&job, &[counted(&job, [0.5, 0.8]), direction]);
     let refused = |change: &dyn Fn(&mut Vec<Vec<i64>>)| {
         let mut state = good.clone();

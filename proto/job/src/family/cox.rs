@@ -42,7 +42,7 @@ impl Family for Cox {
         require(data.label.duration.is_some(), "data.label.duration", problem)
     }
 
-    fn learns_times(&self) -> bool {
+    fn is_time_to_event(&self) -> bool {
         true
     }
 
@@ -60,8 +60,8 @@ impl Family for Cox {
     fn layout(&self, inputs: usize, _: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
         let intervals = vec![self.intervals.len()];
-        layout.push("coefficients.weight".into(), vec![1, inputs], inputs, Initial::All(0.0));
-        layout.push("baseline.log_hazard".into(), intervals, 1, Initial::All(-2.0));
+        layout.push("coefficients.weight".into(), vec![1, inputs], inputs, Initial::Constant(0.0));
+        layout.push("baseline.log_hazard".into(), intervals, 1, Initial::Constant(-2.0));
         layout
     }
 
@@ -77,10 +77,10 @@ impl Family for Cox {
 
     /// Records are computed one by one.
     fn memory(&self, _: &DataSpec) -> Memory {
-        Memory::of_microbatch(0)
+        Memory::from_microbatch(0)
     }
 
-    fn in_words(&self, _: usize) -> String {
+    fn describe(&self, _: usize) -> String {
         format!(
             "proportional hazards over {} intervals: how much each feature raises or lowers the rate of \
              an event",

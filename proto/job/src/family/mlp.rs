@@ -32,7 +32,7 @@ impl Family for Mlp {
         super::check_no_text(data, self.name(), "columns")
     }
 
-    fn learns_any_label(&self) -> bool {
+    fn supports_any_label(&self) -> bool {
         true
     }
 
@@ -72,10 +72,10 @@ impl Family for Mlp {
     }
 
     fn memory(&self, _: &DataSpec) -> Memory {
-        Memory { microbatch: None, frozen: 0, kept_per_record: 0 }
+        Memory { microbatch: None, frozen: 0, cached_per_record: 0 }
     }
 
-    fn in_words(&self, outputs: usize) -> String {
+    fn describe(&self, outputs: usize) -> String {
         if self.hidden.is_empty() {
             return format!("logistic regression with {outputs} outputs");
         }
@@ -83,11 +83,11 @@ impl Family for Mlp {
         format!("neural network with layers of {} and {outputs} outputs", widths.join(", "))
     }
 
-    fn in_words_for(&self, data: &DataSpec) -> String {
+    fn describe_for(&self, data: &DataSpec) -> String {
         let what = match data.label.values {
             LabelValues::Number { .. } => "number",
             LabelValues::Count { .. } => "rate",
-            _ => return self.in_words(data.output_width()),
+            _ => return self.describe(data.output_width()),
         };
         let widths: Vec<_> = self.hidden.iter().map(u32::to_string).collect();
         match (widths.is_empty(), what) {

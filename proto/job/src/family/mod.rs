@@ -27,7 +27,7 @@ pub use cnn::{Cnn, CnnBlock, CnnShape, ImageShape};
 pub use cox::{Cox, MAX_INTERVALS};
 pub use decoder::{Decoder, NormKind};
 pub use encoder::{
-    ENCODER_EPSILON, Encoder, EncoderKind, LoraSpec, LoraTarget, Origin, hidden_tokens,
+    ENCODER_EPSILON, Encoder, EncoderKind, LoraSpec, LoraTarget, Origin, masked_token_count,
 };
 pub use graph::Graph;
 pub use mlp::Mlp;
@@ -56,11 +56,11 @@ pub enum ModelSpec {
 }
 
 /// Policy names of the families that need the libtorch trainer.
-pub const FAMILIES_OF_PROGRAM: [&str; 5] =
+pub const LIBTORCH_FAMILIES: [&str; 5] =
     ["decoder", "encoder-pairs", "encoder-whole", "graph", "pretrained"];
 
 /// Policy names of the families that use the libtorch trainer only on a CUDA device.
-pub const FAMILIES_OF_DEVICE: [&str; 2] = ["cnn", "encoder"];
+pub const CUDA_FAMILIES: [&str; 2] = ["cnn", "encoder"];
 
 /// The trainer that a family uses.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -80,7 +80,7 @@ pub enum TrainedBy<'a> {
     /// The transformers trainer, a Python program.
     Transformers,
     /// There is nothing to train.
-    Nobody,
+    NoTrainer,
 }
 
 /// A node's memory use for training, in bytes, excluding the table and the round's vectors.
@@ -91,7 +91,7 @@ pub struct Memory {
     /// Frozen parameters.
     pub frozen: u64,
     /// Cached activations per record.
-    pub kept_per_record: u64,
+    pub cached_per_record: u64,
 }
 
 /// The format in which third-party software loads a released model.
@@ -136,7 +136,7 @@ pub trait Family {
     fn name(&self) -> &'static str;
 
     /// Returns the name used in node policies.
-    fn policy_word(&self) -> &'static str {
+    fn policy_name(&self) -> &'static str {
         self.name()
     }
 
@@ -153,7 +153,7 @@ pub trait Family {
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError>;
 
     /// Whether the model predicts time to event.
-    fn learns_times(&self) -> bool {
+    fn is_time_to_event(&self) -> bool {
         !self.intervals().is_empty()
     }
 
@@ -168,17 +168,17 @@ pub trait Family {
     }
 
     /// Whether the family supports numeric labels, count labels and class weights.
-    fn learns_any_label(&self) -> bool {
+    fn supports_any_label(&self) -> bool {
         false
     }
 
     /// Whether the family supports masked language modelling.
-    fn learns_hidden_tokens(&self) -> bool {
+    fn supports_masked_tokens(&self) -> bool {
         false
     }
 
     /// Returns the job's custom network; `None` for built-in architectures.
-    fn own_network(&self) -> Option<&Graph> {
+    fn custom_network(&self) -> Option<&Graph> {
         None
     }
 
@@ -213,11 +213,11 @@ pub trait Family {
     fn memory(&self, data: &DataSpec) -> Memory;
 
     /// Describes the model for a data steward.
-    fn in_words(&self, outputs: usize) -> String;
+    fn describe(&self, outputs: usize) -> String;
 
     /// Describes the model for the given data, whose label may be numeric.
-    fn in_words_for(&self, data: &DataSpec) -> String {
-        self.in_words(data.output_width())
+    fn describe_for(&self, data: &DataSpec) -> String {
+        self.describe(data.output_width())
     }
 
     /// Returns the export format for third-party software.
@@ -228,14 +228,14 @@ pub trait Family {
 
 impl Memory {
     /// Creates the estimate for a model without frozen parameters.
-    fn of_microbatch(bytes: u64) -> Self {
-        Self { microbatch: Some(bytes), frozen: 0, kept_per_record: 0 }
+    fn from_microbatch(bytes: u64) -> Self {
+        Self { microbatch: Some(bytes), frozen: 0, cached_per_record: 0 }
     }
 }
 
 impl ParameterLayout {
     /// Layout of a model family from `inputs` features to `outputs` logits.
-    pub fn of(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
+    pub fn from_model(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
         model.family().layout(inputs, outputs)
     }
 }
@@ -280,9 +280,9 @@ impl ModelSpec {
         }
     }
 
-    /// [`Family::policy_word`].
-    pub fn policy_word(&self) -> &'static str {
-        self.family().policy_word()
+    /// [`Family::policy_name`].
+    pub fn policy_name(&self) -> &'static str {
+        self.family().policy_name()
     }
 
     /// [`Family::parameters`].
@@ -292,7 +292,7 @@ impl ModelSpec {
 
     /// Returns the number of values that are standardised with a mean and scale.
     #[must_use]
-    pub fn standardised(&self, data: &DataSpec) -> usize {
+    pub fn standardised_count(&self, data: &DataSpec) -> usize {
         match self.family().forest() {
             // Trees standardise only a numeric label.
             Some(_) => data.label.standardised().count(),
@@ -316,29 +316,32 @@ impl ModelSpec {
             "family {name:?} does not support time-to-event labels; \"trees\" and \"cox\" do, and \"graph\" with `intervals`"
         );
         require(
-            data.label.duration.is_none() || family.learns_times(),
+            data.label.duration.is_none() || family.is_time_to_event(),
             "data.label.duration",
             problem,
         )?;
-        if !family.learns_any_label() {
-            check_is_plain(data, family)?;
+        if !family.supports_any_label() {
+            check_plain_label(data, family)?;
         }
-        if data.text.as_ref().is_some_and(|text| text.masked) && !family.learns_hidden_tokens() {
-            let problem = format!("family {name:?} does not support masked tokens; \"encoder\" does");
+        if data.text.as_ref().is_some_and(|text| text.masked) && !family.supports_masked_tokens() {
+            let problem =
+                format!("family {name:?} does not support masked tokens; \"encoder\" does");
             return Err(SpecError::new("data.text.masked", problem));
         }
         let has_pair = data.text.as_ref().is_some_and(|text| text.pair.is_some());
-        let problem = format!("family {name:?} does not support text pairs; \"encoder\" does, with a base model");
+        let problem = format!(
+            "family {name:?} does not support text pairs; \"encoder\" does, with a base model"
+        );
         require(!has_pair || matches!(self, Self::Encoder(_)), "data.text.pair", problem)?;
         family.validate_for(data)
     }
 }
 
 /// Checks that the label is an unweighted class label, which every supervised family supports.
-fn check_is_plain(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError> {
+fn check_plain_label(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError> {
     let name = family.name();
     if data.label.is_number() {
-        let instead = match family.own_network() {
+        let instead = match family.custom_network() {
             Some(_) => {
                 "\"mlp\" and \"trees\" do. A network of your own learns numbers without a label: put the column \
                  after the features that it reads, and set model.target = \"features\""
@@ -349,21 +352,22 @@ fn check_is_plain(data: &DataSpec, family: &dyn Family) -> Result<(), SpecError>
             format!("family {name:?} does not support numeric or count labels; {instead}");
         return Err(SpecError::new("data.label", problem));
     }
-    let problem = format!("family {name:?} does not support class weights; \"mlp\" and \"trees\" do");
+    let problem =
+        format!("family {name:?} does not support class weights; \"mlp\" and \"trees\" do");
     require(data.label.class_weights.is_empty(), "data.label.class_weights", problem)
 }
 
 /// Checks that each (field, value, maximum) lies between 1 and its maximum.
-fn all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> Mistakes {
+fn check_all_bounded<const N: usize>(sizes: [(&str, u32, u32); N]) -> Mistakes {
     let mut found = Mistakes::default();
-    for (field, value, most) in sizes {
-        found.check(bounded(field, value, most));
+    for (field, value, max) in sizes {
+        found.check(check_bounded(field, value, max));
     }
     found
 }
 
-fn bounded(field: &str, value: u32, most: u32) -> Result<(), SpecError> {
-    require((1..=most).contains(&value), field, format!("{value}: must be between 1 and {most}"))
+fn check_bounded(field: &str, value: u32, max: u32) -> Result<(), SpecError> {
+    require((1..=max).contains(&value), field, format!("{value}: must be between 1 and {max}"))
 }
 
 /// Refuses text, for a family that `reads` something else.

@@ -29,14 +29,14 @@ impl Family for NoModel {
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {
-        TrainedBy::Nobody
+        TrainedBy::NoTrainer
     }
 
     fn memory(&self, _: &DataSpec) -> Memory {
-        Memory::of_microbatch(0)
+        Memory::from_microbatch(0)
     }
 
-    fn in_words(&self, _: usize) -> String {
+    fn describe(&self, _: usize) -> String {
         "no model".to_owned()
     }
 }

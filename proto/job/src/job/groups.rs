@@ -1,38 +1,40 @@
 //! A job's fairness results, computed from the sums in its state.
 
 use super::Job;
-use crate::fairness::{Attribution, Checked, Direction, Scores, goes_by_record, mean_score};
+use crate::fairness::{
+    Attribution, Direction, GateResult, Scores, accounts_for_clipping, mean_score,
+};
 use crate::model::state::ModelState;
 
 impl Direction {
     /// Prepares the direction round; `None` without attribution, before the fairness round, or if there is no gap to
     /// explain.
     #[must_use]
-    pub fn of(job: &Job, state: &ModelState) -> Option<Self> {
-        Self::after(job.spec(), job.plan(), state)
+    pub fn from_job(job: &Job, state: &ModelState) -> Option<Self> {
+        Self::from_state(job.spec(), job.plan(), state)
     }
 }
 
 impl Scores {
     /// Prepares the attribution round; `None` without attribution or before the direction round.
     #[must_use]
-    pub fn of(job: &Job, state: &ModelState) -> Option<Self> {
-        Self::after(job.spec(), job.plan(), state)
+    pub fn from_job(job: &Job, state: &ModelState) -> Option<Self> {
+        Self::from_state(job.spec(), job.plan(), state)
     }
 }
 
 impl Job {
     /// Returns the fairness gate's result; `None` if that round has not run.
     #[must_use]
-    pub fn fairness(&self, state: &ModelState) -> Option<Checked> {
+    pub fn fairness(&self, state: &ModelState) -> Option<GateResult> {
         let (gate, sums) = self.plan().gate.as_ref().zip(state.kept_sums.as_ref())?;
-        Some(gate.judge(sums.first()?))
+        Some(gate.evaluate(sums.first()?))
     }
 
     /// Returns the attribution; `None` if that round has not run or has no usable result.
     #[must_use]
     pub fn attribution(&self, state: &ModelState) -> Option<Attribution> {
-        Attribution::after(self.spec(), self.plan(), state)
+        Attribution::from_state(self.spec(), self.plan(), state)
     }
 
     /// Returns the noisy mean [score](Scores::score) and count of all agencies' records; `None` if [`Job::attribution`]
@@ -51,6 +53,6 @@ impl Job {
     pub fn attributes_by_clip_norm(&self) -> bool {
         let asks = self.spec().fairness.as_ref().is_some_and(|fairness| fairness.attribution);
         asks && self.plan().main().count_scale().is_some()
-            && goes_by_record(self.spec(), self.plan())
+            && accounts_for_clipping(self.spec(), self.plan())
     }
 }

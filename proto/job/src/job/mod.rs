@@ -4,7 +4,7 @@
 
 mod answer;
 mod groups;
-mod measured;
+mod metrics;
 mod spooled;
 mod states;
 
@@ -40,7 +40,7 @@ impl Job {
     pub fn new(manifest: Manifest) -> Result<Self, PlanError> {
         manifest.validate()?;
         let text = manifest.to_canonical()?;
-        Self::of(manifest, text)
+        Self::from_validated(manifest, text)
     }
 
     /// Reads the canonical bytes of a manifest.
@@ -48,15 +48,15 @@ impl Job {
     /// # Errors
     /// As [`Job::new`], and for any other form.
     pub fn from_canonical(text: &str) -> Result<Self, PlanError> {
-        Self::of(Manifest::from_canonical(text)?, text.to_owned())
+        Self::from_validated(Manifest::from_canonical(text)?, text.to_owned())
     }
 
-    fn of(mut manifest: Manifest, text: String) -> Result<Self, PlanError> {
-        let (hash, version) = (JobHash::of(text.as_bytes()), manifest.version()?);
-        manifest.spec.query = manifest.spec.query.map(|query| query.weighed(version));
+    fn from_validated(mut manifest: Manifest, text: String) -> Result<Self, PlanError> {
+        let (hash, version) = (JobHash::from_canonical(text.as_bytes()), manifest.version()?);
+        manifest.spec.query = manifest.spec.query.map(|query| query.with_person_weights(version));
         let declared: Vec<u64> = manifest.roster.iter().map(|r| r.declared_records).collect();
-        let goes_on = manifest.start.is_some();
-        let plan = Plan::derive(&manifest.spec, &declared, version, goes_on, hash.0)?;
+        let is_continuation = manifest.start.is_some();
+        let plan = Plan::derive(&manifest.spec, &declared, version, is_continuation, hash.0)?;
         let roster = Arc::new(roster(&manifest, hash, plan.thresholds)?);
         Ok(Self { manifest, text, hash, roster, plan })
     }
@@ -119,7 +119,7 @@ impl Job {
         if self.spec().analysis().is_some() {
             // A reserve would have to come out of its epsilon and widen every interval, while its rounds take seconds.
             0
-        } else if self.spec().is_question() {
+        } else if self.spec().is_query() {
             // Agencies have reserved budget for every attempt of a query's single round.
             u32::from(self.plan.max_attempts)
         } else {
@@ -147,7 +147,7 @@ impl Job {
         Summands { kind, survivors }: Summands,
     ) -> Result<ModelState, PlanError> {
         let (plan, spec) = (&self.plan, self.spec());
-        let operation = &self.next_for(state, sum.len())?.for_attempt(kind, survivors);
+        let operation = &self.next_operation(state, sum.len())?.for_attempt(kind, survivors);
         if kind == AttemptKind::Empty {
             let mut next = state.clone();
             training::skip(plan, &mut next);
@@ -157,7 +157,11 @@ impl Job {
     }
 
     /// Returns the plan of the next round, after checking that its sum has this length.
-    fn next_for(&self, state: &ModelState, length: usize) -> Result<&OperationPlan, PlanError> {
+    fn next_operation(
+        &self,
+        state: &ModelState,
+        length: usize,
+    ) -> Result<&OperationPlan, PlanError> {
         let Some(operation) = self.plan.next(state) else {
             return Err(PlanError::Size("the job has no further round".into()));
         };
@@ -173,7 +177,7 @@ impl Job {
     /// Returns a warning if delta exceeds 1 over the number of records. Such a delta permits a mechanism that publishes
     /// a whole record.
     #[must_use]
-    pub fn remark_on_delta(&self) -> Option<String> {
+    pub fn delta_warning(&self) -> Option<String> {
         let (delta, records) = (self.plan.privacy.as_ref()?.delta, self.declared_records());
         (delta * records as f64 > 1.0).then(|| {
             format!(
@@ -185,8 +189,8 @@ impl Job {
 }
 
 fn roster(manifest: &Manifest, job: JobHash, thresholds: Thresholds) -> Result<Roster, PlanError> {
-    let key = |who: &str, text: &str| {
-        VerifyingKey::from_hex(text).map_err(|_| PlanError::Key(who.to_owned()))
+    let key = |owner: &str, text: &str| {
+        VerifyingKey::from_hex(text).map_err(|_| PlanError::Key(owner.to_owned()))
     };
     let members = manifest.roster.iter().map(|r| key(&r.agency, &r.signing_key));
     let members = members.collect::<Result<Vec<_>, _>>()?;

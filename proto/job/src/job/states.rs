@@ -25,7 +25,7 @@ impl Job {
     ///
     /// # Errors
     /// If the state is impossible for this job, or the certificate is invalid or belongs to another state.
-    pub fn certified(
+    pub fn read_certified_state(
         &self,
         state: &[u8],
         certificate: &[u8],
@@ -35,7 +35,8 @@ impl Job {
         if state.clip_factor.is_some() && self.plan.main().count_scale().is_none() {
             return refuse("an adaptive clip norm, in a job whose norm is fixed".to_owned());
         }
-        if (state.second_moment.is_some(), state.control.is_some()) != memory(&self.spec().training)
+        if (state.second_moment.is_some(), state.control.is_some())
+            != optional_vectors(&self.spec().training)
         {
             return refuse("from an optimiser or algorithm other than the job's".to_owned());
         }
@@ -52,7 +53,7 @@ impl Job {
 }
 
 /// Whether a state has a second moment, and whether it has a control variate.
-fn memory(training: &TrainingSpec) -> (bool, bool) {
+fn optional_vectors(training: &TrainingSpec) -> (bool, bool) {
     (training.has_second_moment(), training.local.is_some_and(|local| local.scaffold))
 }
 
@@ -61,20 +62,20 @@ impl Plan {
     #[must_use]
     pub fn state_bytes(&self, training: &TrainingSpec) -> (usize, usize) {
         let parameters = self.layout.total();
-        let third = memory(training) != (false, false);
-        let least = fixed_len(parameters, third, self.numeric_features);
+        let third = optional_vectors(training) != (false, false);
+        let min_bytes = fixed_len(parameters, third, self.numeric_features);
         // An adaptive clip norm is appended, followed by the sums that determine further rounds.
         let clip = if self.main().count_scale().is_some() { 8 } else { 0 };
         let evaluations = match (&self.rules, self.evaluation()) {
             (Some(_), Some(evaluation)) => {
                 let count = self.schedule.evaluations;
-                Evaluations::most_bytes(count, evaluation.vector_len, parameters)
+                Evaluations::max_bytes(count, evaluation.vector_len, parameters)
             }
             _ => 0,
         };
         let keeps_sums = self.gate.is_some() || self.is_analysis;
-        let sums = if keeps_sums { group_sums::most_bytes(&self.check_lengths()) } else { 0 };
-        (least, least + clip + sums + evaluations)
+        let sums = if keeps_sums { group_sums::max_bytes(&self.stored_sum_lengths()) } else { 0 };
+        (min_bytes, min_bytes + clip + sums + evaluations)
     }
 
     /// Decodes a state's canonical bytes. Its validity is established by its certificate, [`Plan::check_evaluations`]
@@ -83,9 +84,9 @@ impl Plan {
     /// # Errors
     /// If no state of this job has such a shape.
     pub fn read_state(&self, bytes: &[u8]) -> Result<ModelState, StateError> {
-        let on_the_way = self.evaluation().filter(|_| self.rules.is_some());
-        let sum = on_the_way.map_or(0, |evaluation| evaluation.vector_len as usize);
-        let (parameters, checks) = (self.layout.total(), self.check_lengths());
+        let periodic = self.evaluation().filter(|_| self.rules.is_some());
+        let sum = periodic.map_or(0, |evaluation| evaluation.vector_len as usize);
+        let (parameters, checks) = (self.layout.total(), self.stored_sum_lengths());
         ModelState::decode(bytes, parameters, self.numeric_features, sum, &checks)
     }
 }
@@ -104,8 +105,8 @@ mod tests {
             assert_eq!(job.state_bytes(), (length, length));
         }
         let evaluated = job(&format!("{JOB}\n[evaluation]\nevery = 4\nkeep = \"best\"\n"));
-        let (least, most) = evaluated.state_bytes();
+        let (min_bytes, most) = evaluated.state_bytes();
         let first = evaluated.initial_state().encode().len();
-        assert!(least < first && first < most, "{least} {first} {most}");
+        assert!(min_bytes < first && first < most, "{min_bytes} {first} {most}");
     }
 }

@@ -46,8 +46,8 @@ impl Evaluations {
     /// match. Allocation is bounded by the input, even if it claims many short sums.
     pub(crate) fn decode(bytes: &[u8], parameters: usize, planned: usize) -> Option<Self> {
         let bytes = bytes.strip_prefix(TAG)?;
-        let (count, bytes) = word(bytes)?;
-        let (length, bytes) = word(bytes)?;
+        let (count, bytes) = read_u32(bytes)?;
+        let (length, bytes) = read_u32(bytes)?;
         let (count, length) = (usize::try_from(count).ok()?, usize::try_from(length).ok()?);
         if (count == 0) != (length == 0) || ![0, planned].contains(&length) {
             return None;
@@ -56,7 +56,7 @@ impl Evaluations {
         let mut values = sums.chunks_exact(8).filter_map(|v| v.first_chunk().copied());
         let mut values = values.by_ref().map(i64::from_le_bytes);
         let sums = (0..count).map(|_| values.by_ref().take(length).collect()).collect();
-        let (evaluation, bytes) = word(bytes)?;
+        let (evaluation, bytes) = read_u32(bytes)?;
         if evaluation == NONE {
             return bytes.is_empty().then_some(Self { sums, best: None });
         }
@@ -70,12 +70,12 @@ impl Evaluations {
 
     /// Returns the maximum encoded size of `count` sums and the best parameters.
     #[must_use]
-    pub fn most_bytes(count: u32, length: u32, parameters: usize) -> usize {
+    pub fn max_bytes(count: u32, length: u32, parameters: usize) -> usize {
         TAG.len() + 12 + count as usize * length as usize * 8 + parameters * 4
     }
 }
 
-fn word(bytes: &[u8]) -> Option<(u32, &[u8])> {
+fn read_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let (word, rest) = bytes.split_first_chunk()?;
     Some((u32::from_le_bytes(*word), rest))
 }
@@ -109,7 +109,7 @@ mod tests {
             prop_assert_eq!(Evaluations::decode(&bytes, 3, 5), Some(evaluations.clone()));
             let other = Evaluations::decode(&bytes, 3, 4);
             prop_assert_eq!(other.is_some(), evaluations.sums.is_empty());
-            prop_assert!(bytes.len() <= Evaluations::most_bytes(evaluations.sums.len() as u32, 5, 3));
+            prop_assert!(bytes.len() <= Evaluations::max_bytes(evaluations.sums.len() as u32, 5, 3));
             if evaluations.best.is_some() {
                 prop_assert_eq!(Evaluations::decode(&bytes, 4, 5), None);
             }

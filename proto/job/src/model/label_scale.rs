@@ -10,16 +10,16 @@ use crate::Normalisation;
 use crate::spec::{DataSpec, LabelSpec, LabelValues};
 
 /// Maximum absolute logarithm of an exposure.
-const LONGEST: f64 = 20.8;
+const MAX_LOG_EXPOSURE: f64 = 20.8;
 
 /// Standard deviations (or means) of a count per unit of gradient, as for a numeric label.
-const SPREAD: f64 = 4.0;
+const DEVIATIONS_PER_UNIT: f64 = 4.0;
 
 /// Cap on the assumed standard deviation of log exposures.
-const MOST_SPREAD: f64 = 2.0;
+const MAX_LOG_EXPOSURE_SD: f64 = 2.0;
 
 /// Maximum label values per record: a count and its offset.
-pub const MOST_LABELS: usize = 2;
+pub const MAX_LABELS: usize = 2;
 
 /// Maps label cells into `[-1, 1]` using only public bounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -49,16 +49,16 @@ pub struct LabelScale {
     /// The size of one training unit, in the table's unit.
     pub unit: f64,
     /// Mean log exposure, which defines the typical exposure.
-    usual: f64,
+    mean_log_exposure: f64,
     /// Standard deviation of the label, in the table's unit.
     pub deviation: f64,
     /// Log ratio of the mean exposure to the typical exposure.
-    above_usual: f64,
+    log_mean_excess: f64,
 }
 
 /// The error of one prediction.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Miss {
+pub struct PredictionError {
     /// The absolute error, in the table's unit.
     pub absolute: f64,
     /// The squared error for a number, or the Poisson deviance for a count.
@@ -68,7 +68,7 @@ pub struct Miss {
 impl LabelRange {
     /// Returns the range of a numeric or count label; `None` for other labels.
     #[must_use]
-    pub fn of(label: &LabelSpec) -> Option<Self> {
+    pub fn from_label(label: &LabelSpec) -> Option<Self> {
         match label.values {
             LabelValues::Number { min, max } => Some(Self::Number { min, max }),
             LabelValues::Count { max } => {
@@ -84,10 +84,10 @@ impl LabelRange {
         if matches!(self, Self::Count { exposed: true, .. }) { 2 } else { 1 }
     }
 
-    /// Returns the number of training targets per record: see [`LabelScale::learned`].
+    /// Returns the number of training targets per record: see [`LabelScale::append_targets`].
     #[must_use]
     pub fn labels(self) -> usize {
-        if matches!(self, Self::Count { .. }) { MOST_LABELS } else { 1 }
+        if matches!(self, Self::Count { .. }) { MAX_LABELS } else { 1 }
     }
 
     /// Clamps and scales a value; `None` for a negative or fractional count.
@@ -125,25 +125,27 @@ impl LabelRange {
     /// Scales an exposure; `None` unless it is positive and finite.
     #[must_use]
     pub fn scaled_exposure(value: f64) -> Option<f32> {
-        let is_one = value.is_finite() && value > 0.0;
-        is_one.then(|| (value.ln() / LONGEST).clamp(-1.0, 1.0) as f32)
+        let is_valid = value.is_finite() && value > 0.0;
+        is_valid.then(|| (value.ln() / MAX_LOG_EXPOSURE).clamp(-1.0, 1.0) as f32)
     }
 
     /// Converts a scaled cell back to an exposure.
     #[must_use]
     pub fn exposure(scaled: f32) -> f64 {
-        (f64::from(scaled) * LONGEST).exp()
+        (f64::from(scaled) * MAX_LOG_EXPOSURE).exp()
     }
 
     /// Returns the scale from the statistics round's estimates, or from the bounds if there was no such round.
     #[must_use]
     pub fn scale(self, norm: &Normalisation) -> LabelScale {
         let first = norm.mean.len().saturating_sub(self.cells());
-        let of = |values: &[f32], at: usize, otherwise: f64| {
+        let value_or = |values: &[f32], at: usize, otherwise: f64| {
             values.get(at).map_or(otherwise, |value| f64::from(*value))
         };
-        let (mean, deviation) =
-            (of(&norm.mean, first, 0.0), 1.0 / of(&norm.inverse_sd, first, 1.0).max(1.0));
+        let (mean, deviation) = (
+            value_or(&norm.mean, first, 0.0),
+            1.0 / value_or(&norm.inverse_sd, first, 1.0).max(1.0),
+        );
         match self {
             Self::Number { min, max } => {
                 let half = (max - min) / 2.0;
@@ -152,21 +154,33 @@ impl LabelRange {
                     range: self,
                     mean,
                     unit,
-                    usual: 0.0,
+                    mean_log_exposure: 0.0,
                     deviation: unit,
-                    above_usual: 0.0,
+                    log_mean_excess: 0.0,
                 }
             }
             Self::Count { max, exposed } => {
                 // Noise may hide the mean. For values in the range 0 to 1, the mean is at least the variance.
                 let mean = mean.max(deviation * deviation / 4.0) * max;
                 let deviation = deviation * max;
-                let unit = (SPREAD * mean.max(deviation)).max(1.0);
-                let usual = if exposed { of(&norm.mean, first + 1, 0.0) * LONGEST } else { 0.0 };
+                let unit = (DEVIATIONS_PER_UNIT * mean.max(deviation)).max(1.0);
+                let mean_log_exposure = if exposed {
+                    value_or(&norm.mean, first + 1, 0.0) * MAX_LOG_EXPOSURE
+                } else {
+                    0.0
+                };
                 // Assume log-normal exposures.
-                let spread = LONGEST / of(&norm.inverse_sd, first + 1, 1.0).max(1.0);
-                let above_usual = if exposed { spread.min(MOST_SPREAD).powi(2) / 2.0 } else { 0.0 };
-                LabelScale { range: self, mean, unit, usual, deviation, above_usual }
+                let spread = MAX_LOG_EXPOSURE / value_or(&norm.inverse_sd, first + 1, 1.0).max(1.0);
+                let log_mean_excess =
+                    if exposed { spread.min(MAX_LOG_EXPOSURE_SD).powi(2) / 2.0 } else { 0.0 };
+                LabelScale {
+                    range: self,
+                    mean,
+                    unit,
+                    mean_log_exposure,
+                    deviation,
+                    log_mean_excess,
+                }
             }
         }
     }
@@ -175,18 +189,18 @@ impl LabelRange {
 impl LabelScale {
     /// Returns the scale of a numeric or count label; `None` for other labels.
     #[must_use]
-    pub fn of(data: &DataSpec, norm: &Normalisation) -> Option<Self> {
-        LabelRange::of(&data.label).map(|range| range.scale(norm))
+    pub fn from_data(data: &DataSpec, norm: &Normalisation) -> Option<Self> {
+        LabelRange::from_label(&data.label).map(|range| range.scale(norm))
     }
 
     /// Appends the training targets for cells that [`LabelRange`] has scaled: a standardised number, or a count in
     /// units followed by the log of its expected units at the mean rate.
-    pub fn learned(&self, cells: &[f32], out: &mut Vec<f32>) {
+    pub fn append_targets(&self, cells: &[f32], out: &mut Vec<f32>) {
         let Some(value) = cells.first().map(|cell| self.range.value(*cell)) else { return };
         match self.range {
             LabelRange::Number { .. } => out.push(((value - self.mean) / self.unit) as f32),
             LabelRange::Count { .. } => {
-                let exposure = cells.get(1).map(|cell| f64::from(*cell) * LONGEST);
+                let exposure = cells.get(1).map(|cell| f64::from(*cell) * MAX_LOG_EXPOSURE);
                 out.push((value / self.unit) as f32);
                 out.push(self.offset(exposure) as f32);
             }
@@ -197,24 +211,24 @@ impl LabelScale {
     /// spread and therefore the mean rate.
     #[must_use]
     pub fn constant(&self, exposure: Option<f64>) -> f64 {
-        self.answer(-self.above_usual as f32, exposure)
+        self.prediction(-self.log_mean_excess as f32, exposure)
     }
 
     /// Returns the error of a prediction; both arguments are in the table's unit.
     #[must_use]
-    pub fn miss(&self, answer: f64, label: f64) -> Miss {
+    pub fn error(&self, answer: f64, label: f64) -> PredictionError {
         let absolute = (answer - label).abs();
         let loss = match self.range {
             LabelRange::Number { .. } => absolute * absolute,
             LabelRange::Count { .. } => deviance(label, answer),
         };
-        Miss { absolute, loss }
+        PredictionError { absolute, loss }
     }
 
-    /// Returns the divisor that normalises a [`Miss`] loss: twice the label's variance or, for counts, twice the
-    /// overdispersion factor.
+    /// Returns the divisor that normalises a [`PredictionError`] loss: twice the label's variance or, for counts, twice
+    /// the overdispersion factor.
     #[must_use]
-    pub fn ordinary_loss(&self) -> f64 {
+    pub fn loss_normaliser(&self) -> f64 {
         let variance = self.deviation * self.deviation;
         match self.range {
             LabelRange::Number { .. } => 2.0 * variance,
@@ -224,13 +238,14 @@ impl LabelScale {
 
     /// Returns the log of the expected units at the mean rate.
     fn offset(&self, log_exposure: Option<f64>) -> f64 {
-        (self.mean / self.unit).ln() + log_exposure.map_or(0.0, |exposure| exposure - self.usual)
+        (self.mean / self.unit).ln()
+            + log_exposure.map_or(0.0, |exposure| exposure - self.mean_log_exposure)
     }
 
     /// Converts a model output to the table's unit: a number within its bounds, or the expected count for the exposure
     /// (1 by default). NaN if the model is not finite.
     #[must_use]
-    pub fn answer(&self, output: f32, exposure: Option<f64>) -> f64 {
+    pub fn prediction(&self, output: f32, exposure: Option<f64>) -> f64 {
         let output = f64::from(output);
         match self.range {
             LabelRange::Number { min, max } => (self.mean + output * self.unit).clamp(min, max),
@@ -259,14 +274,14 @@ mod tests {
 
     fn learned(range: LabelRange, norm: &Normalisation, cells: &[f32]) -> Vec<f32> {
         let mut out = Vec::new();
-        range.scale(norm).learned(cells, &mut out);
+        range.scale(norm).append_targets(cells, &mut out);
         assert_eq!((out.len(), cells.len()), (range.labels(), range.cells()));
         out
     }
 
     #[test]
     fn a_number_is_learned_in_deviations_from_its_mean() {
-        let range = LabelRange::of(&LabelSpec::number("weight", 0.0, 200.0)).unwrap();
+        let range = LabelRange::from_label(&LabelSpec::number("weight", 0.0, 200.0)).unwrap();
         assert_eq!(
             [-3.0, 50.0, 999.0].map(|v| range.scaled(v)),
             [Some(-1.0), Some(-0.5), Some(1.0)]
@@ -277,9 +292,9 @@ mod tests {
         let scale = range.scale(&norm);
         assert!((scale.mean - 75.0).abs() < 1e-5 && (scale.unit - 20.0).abs() < 1e-5);
         assert!((learned(range, &norm, &[-0.5])[0] + 1.25).abs() < 1e-6);
-        assert!((scale.answer(-1.25, None) - 50.0).abs() < 1e-5);
-        assert_eq!([-90.0, 90.0].map(|output| scale.answer(output, None)), [0.0, 200.0]);
-        assert!(scale.answer(f32::NAN, None).is_nan());
+        assert!((scale.prediction(-1.25, None) - 50.0).abs() < 1e-5);
+        assert_eq!([-90.0, 90.0].map(|output| scale.prediction(output, None)), [0.0, 200.0]);
+        assert!(scale.prediction(f32::NAN, None).is_nan());
         let plain = range.scale(&Normalisation::identity(0));
         assert_eq!((plain.mean, plain.unit), (100.0, 100.0));
     }
@@ -288,7 +303,7 @@ mod tests {
     fn a_count_is_expected_in_proportion_to_its_exposure() {
         let mut label = LabelSpec::count("visits", 40.0);
         label.exposure = Some("days".into());
-        let range = LabelRange::of(&label).unwrap();
+        let range = LabelRange::from_label(&label).unwrap();
         let scaled = [3.0, 50.0, -1.0, 2.5].map(|value| range.scaled(value));
         assert_eq!(scaled, [Some(0.075), Some(1.0), None, None]);
         assert!([0.0, -1.0, f64::NAN].iter().all(|e| LabelRange::scaled_exposure(*e).is_none()));
@@ -301,7 +316,7 @@ mod tests {
         let found = learned(range, &norm, &[0.1, year]);
         assert!((found[0] - 0.5).abs() < 1e-6 && (found[1] - 2.5_f32.ln()).abs() < 1e-4);
         let answers =
-            [Some(30.0), Some(300.0), None, Some(1e6)].map(|days| scale.answer(0.0, days));
+            [Some(30.0), Some(300.0), None, Some(1e6)].map(|days| scale.prediction(0.0, days));
         for (found, wanted) in answers.iter().zip([2.0, 20.0, 2.0 / 30.0, 40.0]) {
             assert!((found / wanted - 1.0).abs() < 1e-4, "{found} {wanted}");
         }
@@ -309,23 +324,23 @@ mod tests {
 
     #[test]
     fn misses_by_hand() {
-        let number = LabelRange::of(&LabelSpec::number("y", 0.0, 200.0)).unwrap();
+        let number = LabelRange::from_label(&LabelSpec::number("y", 0.0, 200.0)).unwrap();
         let scale = number.scale(&norm(&[0.0], &[5.0]));
-        assert_eq!(scale.miss(70.0, 100.0), Miss { absolute: 30.0, loss: 900.0 });
-        assert!((scale.ordinary_loss() - 800.0).abs() < 1e-3);
+        assert_eq!(scale.error(70.0, 100.0), PredictionError { absolute: 30.0, loss: 900.0 });
+        assert!((scale.loss_normaliser() - 800.0).abs() < 1e-3);
         assert_eq!((deviance(0.0, 1.5), deviance(2.0, 2.0)), (3.0, 0.0));
         assert!((deviance(4.0, 2.0) - 2.0 * (4.0 * 2.0_f64.ln() - 2.0)).abs() < 1e-12);
-        let count = LabelRange::of(&LabelSpec::count("y", 10.0)).unwrap();
+        let count = LabelRange::from_label(&LabelSpec::count("y", 10.0)).unwrap();
         // A mean of 1 with a variance of 4.
-        assert!((count.scale(&norm(&[0.1], &[5.0])).ordinary_loss() - 8.0).abs() < 1e-3);
+        assert!((count.scale(&norm(&[0.1], &[5.0])).loss_normaliser() - 8.0).abs() < 1e-3);
     }
 
     #[test]
     fn a_rare_count_is_its_own_unit_and_noise_leaves_a_mean() {
-        let range = LabelRange::of(&LabelSpec::count("falls", 1.0)).unwrap();
+        let range = LabelRange::from_label(&LabelSpec::count("falls", 1.0)).unwrap();
         let rare = range.scale(&norm(&[0.01], &[10.0]));
         assert!((rare.mean - 0.01).abs() < 1e-8 && rare.unit == 1.0);
-        assert!((rare.answer(0.0, None) - 0.01).abs() < 1e-8);
+        assert!((rare.prediction(0.0, None) - 0.01).abs() < 1e-8);
         assert!(range.scale(&norm(&[-0.02], &[10.0])).mean > 0.0);
     }
 }

@@ -27,11 +27,11 @@ pub enum Initial {
     /// Uniform in `+-1/sqrt(fan_in)`.
     Uniform,
     /// Uniform between minus and plus this.
-    Within(f64),
+    UniformWithin(f64),
     /// Normal around 0 with this standard deviation.
     Normal(f64),
     /// A constant.
-    All(f64),
+    Constant(f64),
 }
 
 /// All tensors of a model, in order, without gaps.
@@ -59,7 +59,7 @@ impl ParameterLayout {
     }
 
     /// Returns a contiguous layout of the tensors that `wanted` selects, in order.
-    pub(crate) fn only(&self, wanted: impl Fn(&TensorSpec) -> bool) -> Self {
+    pub(crate) fn filtered(&self, wanted: impl Fn(&TensorSpec) -> bool) -> Self {
         let mut layout = Self::empty();
         for tensor in self.tensors.iter().filter(|tensor| wanted(tensor)) {
             let TensorSpec { name, shape, fan_in, initial, .. } = tensor.clone();
@@ -90,7 +90,12 @@ impl ParameterLayout {
     /// Adds the two matrices of a low-rank adapter on a map, whose product is 0 at first.
     pub(crate) fn push_adapter(&mut self, map: &str, inputs: usize, outputs: usize, rank: usize) {
         self.push(format!("{map}.lora_A.weight"), vec![rank, inputs], inputs, Initial::Uniform);
-        self.push(format!("{map}.lora_B.weight"), vec![outputs, rank], rank, Initial::All(0.0));
+        self.push(
+            format!("{map}.lora_B.weight"),
+            vec![outputs, rank],
+            rank,
+            Initial::Constant(0.0),
+        );
     }
 
     /// The tensors in order.
@@ -109,11 +114,11 @@ impl ParameterLayout {
         let mut out = Vec::with_capacity(self.total);
         for tensor in &self.tensors {
             match tensor.initial {
-                Initial::All(value) => out.resize(out.len() + tensor.len(), value as f32),
+                Initial::Constant(value) => out.resize(out.len() + tensor.len(), value as f32),
                 Initial::Uniform => {
                     tensor.draw_uniform(seed, 1.0 / (tensor.fan_in.max(1) as f64).sqrt(), &mut out);
                 }
-                Initial::Within(bound) => tensor.draw_uniform(seed, bound, &mut out),
+                Initial::UniformWithin(bound) => tensor.draw_uniform(seed, bound, &mut out),
                 Initial::Normal(deviation) => tensor.draw_normal(seed, deviation, &mut out),
             }
         }
@@ -163,7 +168,8 @@ mod tests {
 
     #[test]
     fn initial_values_depend_on_the_seed_alone_and_stay_in_bounds() {
-        let layout = ParameterLayout::of(&ModelSpec::Mlp(family::Mlp { hidden: vec![5] }), 9, 1);
+        let layout =
+            ParameterLayout::from_model(&ModelSpec::Mlp(family::Mlp { hidden: vec![5] }), 9, 1);
         let a = layout.initial_parameters(7);
         assert_eq!(a, layout.initial_parameters(7));
         assert_ne!(a, layout.initial_parameters(8));
@@ -174,7 +180,7 @@ mod tests {
     #[test]
     fn values_by_a_rule_of_ones_own_have_its_mean_and_spread() {
         let mut layout = ParameterLayout::empty();
-        let rules = [Initial::Within(0.25), Initial::Normal(2.0), Initial::All(-0.1)];
+        let rules = [Initial::UniformWithin(0.25), Initial::Normal(2.0), Initial::Constant(-0.1)];
         for (name, initial) in ["a", "b", "c"].into_iter().zip(rules) {
             layout.push(name.into(), vec![100, 99], 1, initial);
         }

@@ -15,7 +15,7 @@ use crate::spec::{JobSpec, SpecError, require};
 const MAX_ENTRIES: usize = 64;
 
 /// Maximum number of tensor names listed in an error.
-const NAMES_SHOWN: usize = 16;
+const MAX_NAMES_SHOWN: usize = 16;
 
 /// A model of which some tensors stay at the agencies.
 #[derive(Debug, Clone, PartialEq)]
@@ -29,16 +29,16 @@ pub struct Personal {
 
 impl Personal {
     /// Splits a layout, personalising the tensors that match `entries`; `None` without entries.
-    pub fn of(whole: &ParameterLayout, entries: &[String]) -> Option<Self> {
+    pub fn new(whole: &ParameterLayout, entries: &[String]) -> Option<Self> {
         if entries.is_empty() {
             return None;
         }
-        let stays = |name: &str| entries.iter().any(|entry| fits(entry, name));
-        let pieces = whole.tensors().iter().map(|t| (t.len(), stays(&t.name)));
+        let is_personal = |name: &str| entries.iter().any(|entry| matches_entry(entry, name));
+        let pieces = whole.tensors().iter().map(|t| (t.len(), is_personal(&t.name)));
         Some(Self {
             pieces: pieces.collect(),
-            shared: whole.only(|tensor| !stays(&tensor.name)),
-            own: whole.only(|tensor| stays(&tensor.name)),
+            shared: whole.filtered(|tensor| !is_personal(&tensor.name)),
+            own: whole.filtered(|tensor| is_personal(&tensor.name)),
             whole: whole.clone(),
         })
     }
@@ -71,8 +71,8 @@ impl Personal {
         }
         let (mut shared, mut own) = (shared, own);
         let mut whole = Vec::with_capacity(self.whole.total());
-        for (length, stays) in &self.pieces {
-            let from = if *stays { &mut own } else { &mut shared };
+        for (length, is_personal) in &self.pieces {
+            let from = if *is_personal { &mut own } else { &mut shared };
             let (piece, rest) = from.split_at_checked(*length)?;
             whole.extend_from_slice(piece);
             *from = rest;
@@ -82,15 +82,15 @@ impl Personal {
 
     /// Splits complete parameters into shared and personalised ones; `None` if the length is wrong.
     #[must_use]
-    pub fn part(&self, mut whole: &[f32]) -> Option<(Vec<f32>, Vec<f32>)> {
+    pub fn split(&self, mut whole: &[f32]) -> Option<(Vec<f32>, Vec<f32>)> {
         if whole.len() != self.whole.total() {
             return None;
         }
         let mut shared = Vec::with_capacity(self.shared.total());
         let mut own = Vec::with_capacity(self.own.total());
-        for (length, stays) in &self.pieces {
+        for (length, is_personal) in &self.pieces {
             let (piece, rest) = whole.split_at_checked(*length)?;
-            let to = if *stays { &mut own } else { &mut shared };
+            let to = if *is_personal { &mut own } else { &mut shared };
             to.extend_from_slice(piece);
             whole = rest;
         }
@@ -106,7 +106,7 @@ impl Serialize for Personal {
 }
 
 /// Whether an entry is a tensor's name, its layer's name, or a `*` pattern that matches its whole name.
-fn fits(entry: &str, name: &str) -> bool {
+fn matches_entry(entry: &str, name: &str) -> bool {
     let Some((first, others)) = entry.split_once('*') else {
         let rest = name.strip_prefix(entry);
         return rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
@@ -146,17 +146,20 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     if spec.model.parameters(inputs, outputs).is_none_or(|total| total > MAX_PARAMETERS) {
         return Ok(());
     }
-    let whole = ParameterLayout::of(&spec.model, inputs, outputs);
+    let whole = ParameterLayout::from_model(&spec.model, inputs, outputs);
     let names: Vec<&str> = whole.tensors().iter().map(|tensor| tensor.name.as_str()).collect();
-    if let Some(entry) = entries.iter().find(|entry| !names.iter().any(|name| fits(entry, name))) {
-        let more = if names.len() > NAMES_SHOWN { ", ..." } else { "" };
-        let shown = names[..names.len().min(NAMES_SHOWN)].join(", ");
+    if let Some(entry) =
+        entries.iter().find(|entry| !names.iter().any(|name| matches_entry(entry, name)))
+    {
+        let more = if names.len() > MAX_NAMES_SHOWN { ", ..." } else { "" };
+        let shown = names[..names.len().min(MAX_NAMES_SHOWN)].join(", ");
         let problem = format!("{entry:?} is not a tensor of this model; it has {shown}{more}");
         return Err(SpecError::new(FIELD, problem));
     }
-    let travels = Personal::of(&whole, entries).is_some_and(|personal| personal.shared.total() > 0);
+    let has_shared =
+        Personal::new(&whole, entries).is_some_and(|personal| personal.shared.total() > 0);
     let problem = "is the whole model: nothing would be shared, and every agency would train alone";
-    require(travels, FIELD, problem)
+    require(has_shared, FIELD, problem)
 }
 
 #[cfg(test)]
@@ -189,12 +192,12 @@ mod tests {
             "*",
             "**",
         ] {
-            assert!(fits(entry, name), "{entry}");
+            assert!(matches_entry(entry, name), "{entry}");
         }
         for entry in
             ["", "model.layers.1", "layers.12", "*.bias", "norm*", "model.*.13.*", "*weight*weight"]
         {
-            assert!(!fits(entry, name), "{entry}");
+            assert!(!matches_entry(entry, name), "{entry}");
         }
     }
 
@@ -206,7 +209,7 @@ mod tests {
         assert_eq!(personal.names(), ["layers.1.weight", "layers.1.bias"]);
         let (d, own) = (whole.layout.total(), personal.own().total());
         assert_eq!((whole.personal.as_ref(), own), (None, 5));
-        assert_eq!((plan.layout.total(), plan.whole()), (d - own, &whole.layout));
+        assert_eq!((plan.layout.total(), plan.full_layout()), (d - own, &whole.layout));
         assert_eq!(plan.main().vector_len as usize, d - own);
         let state = some.initial_state();
         assert_eq!((state.parameters.len(), state.momentum.len()), (d - own, d - own));
@@ -243,14 +246,14 @@ mod tests {
         let plan = plan(&job("[\"layers.0.bias\", \"layers.1.weight\"]"));
         let personal = plan.personal.unwrap();
         let whole: Vec<f32> = (0..personal.whole().total()).map(|i| i as f32).collect();
-        let (shared, own) = personal.part(&whole).unwrap();
+        let (shared, own) = personal.split(&whole).unwrap();
         // Tensors one after the other: 12 weights, 4 biases, 4 weights, 1 bias.
         assert_eq!(own, (12..20).map(|i| i as f32).collect::<Vec<_>>());
         assert_eq!(shared[11..], [11.0, 20.0]);
         assert_eq!(personal.join(&shared, &own).unwrap(), whole);
         assert_eq!(personal.join(&shared[1..], &own), None);
         assert_eq!(personal.join(&shared, &whole), None);
-        assert_eq!(personal.part(&own), None);
+        assert_eq!(personal.split(&own), None);
     }
 
     #[test]

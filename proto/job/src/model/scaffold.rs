@@ -14,11 +14,11 @@
 use crate::spec::{LocalSpec, OptimiserKind, PrivacyMode, SpecError, TrainingSpec, require};
 
 /// Minimum local learning rate after decay.
-const LEAST_RATE: f64 = 1e-9;
+const MIN_LEARNING_RATE: f64 = 1e-9;
 
 /// The steps K of a round: those of `epochs` passes over `records`, the mean of the declared counts
 /// less what is held out or not sampled. Public, and the same for all agencies.
-pub(crate) fn steps(local: &LocalSpec, records: f64) -> u32 {
+pub(crate) fn local_step_count(local: &LocalSpec, records: f64) -> u32 {
     let batches = (records / f64::from(local.batch_size)).ceil().max(1.0);
     (f64::from(local.epochs) * batches) as u32
 }
@@ -47,7 +47,12 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
 /// divisor is their scale times `K eta` times the number N of all agencies, and `share` is |S|/N. So
 /// c moves by |S|/N of the survivors' mean (line 17) and stays the mean of all c_i, whoever dropped
 /// out.
-pub(crate) fn step(control: &mut [f32], sums: impl Iterator<Item = f64>, divisor: f64, share: f64) {
+pub(crate) fn update_control(
+    control: &mut [f32],
+    sums: impl Iterator<Item = f64>,
+    divisor: f64,
+    share: f64,
+) {
     for (c, sum) in control.iter_mut().zip(sums) {
         let before = f64::from(*c);
         *c = (before - share * before + sum / divisor) as f32;
@@ -72,10 +77,10 @@ pub(crate) fn check(training: &TrainingSpec, mode: PrivacyMode) -> Result<(), Sp
     // Control variates are model updates divided by this rate.
     let last_rate = distance(1, &local, training.rounds.saturating_sub(1));
     let problem = format!(
-        "with scaffold the agencies' learning rate must still be at least {LEAST_RATE:e} in the \
+        "with scaffold the agencies' learning rate must still be at least {MIN_LEARNING_RATE:e} in the \
          last round: raise it or take fewer rounds"
     );
-    require(last_rate >= LEAST_RATE, "training.local.decay", problem)?;
+    require(last_rate >= MIN_LEARNING_RATE, "training.local.decay", problem)?;
     let server = "with scaffold the server takes the plain mean of the changes, which is what the \
                   control variates correct for: leave it or scaffold out";
     require(training.server.is_none(), "training.server", server)?;

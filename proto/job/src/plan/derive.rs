@@ -3,15 +3,15 @@
 use tributary_secagg::{MAX_ROSTER, MAX_STEPS_AHEAD, Thresholds};
 
 use crate::calibration::Calibration;
-use crate::family::trees::Growth;
+use crate::family::trees::ForestGrower;
 use crate::manifest::ManifestError;
 use crate::model::layout::{MAX_PARAMETERS, ParameterLayout};
 use crate::model::personal::Personal;
 use crate::plan::attempt::max_empty_rounds;
 use crate::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError};
 use crate::release::schedule::Schedule;
-use crate::release::{Outline, Releases, gate, rules};
-use crate::spec::{JobSpec, MOST_ATTEMPTS, PrivacyMode, SecureAggregationSpec, SpecError};
+use crate::release::{PlanInputs, Releases, gate, rules};
+use crate::spec::{JobSpec, MAX_ATTEMPTS, PrivacyMode, SecureAggregationSpec, SpecError};
 use crate::version::Version;
 
 impl Plan {
@@ -21,7 +21,11 @@ impl Plan {
     /// # Errors
     /// When the specification is out of bounds or the numbers do not fit together; the message names the section of
     /// the specification to change.
-    pub fn expected(spec: &JobSpec, declared: &[u64], goes_on: bool) -> Result<Self, PlanError> {
+    pub fn expected(
+        spec: &JobSpec,
+        declared: &[u64],
+        is_continuation: bool,
+    ) -> Result<Self, PlanError> {
         spec.validate_simulated().map_err(SpecError::first).map_err(ManifestError::from)?;
         let (counts, agencies) = (declared.len(), spec.agencies.len());
         if counts != agencies {
@@ -32,9 +36,9 @@ impl Plan {
         if let Some((agency, _)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n == 0) {
             return Err(PlanError::Size(format!("{agency} declares no records")));
         }
-        let version = Version::newest_for(spec, declared, goes_on);
+        let version = Version::newest_for(spec, declared, is_continuation);
         // No number depends on the key.
-        Self::derive(spec, declared, version, goes_on, [0; 32])
+        Self::derive(spec, declared, version, is_continuation, [0; 32])
     }
 
     /// Derives the plan of a valid specification, with one record count per agency. `rotation_key` seeds the rotations
@@ -43,36 +47,39 @@ impl Plan {
         spec: &JobSpec,
         declared: &[u64],
         version: Version,
-        goes_on: bool,
+        is_continuation: bool,
         rotation_key: [u8; 32],
     ) -> Result<Self, PlanError> {
         let thresholds = thresholds(declared.len(), spec, version)?;
         check_size(spec)?;
-        let whole =
-            ParameterLayout::of(&spec.model, spec.data.input_width(), spec.data.output_width());
-        let personal = Personal::of(&whole, &spec.training.personal);
+        let whole = ParameterLayout::from_model(
+            &spec.model,
+            spec.data.input_width(),
+            spec.data.output_width(),
+        );
+        let personal = Personal::new(&whole, &spec.training.personal);
         let layout = personal.as_ref().map_or(whole, |personal| personal.shared().clone());
-        let numeric_features = spec.model.standardised(&spec.data);
+        let numeric_features = spec.model.standardised_count(&spec.data);
         let growth = spec
             .model
             .family()
             .forest()
-            .map(|trees| Growth::new(trees, &spec.data, &spec.training));
-        let most = max_records_per_node(spec, version);
-        if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > most) {
+            .map(|trees| ForestGrower::new(trees, &spec.data, &spec.training));
+        let limit = max_records_per_node(spec, version);
+        if let Some((agency, n)) = spec.agencies.iter().zip(declared).find(|(_, n)| **n > limit) {
             return Err(PlanError::Size(format!(
-                "{agency} declares {n} records; at most {most} are supported"
+                "{agency} declares {n} records; at most {limit} are supported"
             )));
         }
         let total: u64 = declared.iter().sum();
-        let fit = 1.0 - spec.evaluation.map_or(0.0, |e| e.holdout);
+        let training_share = 1.0 - spec.evaluation.map_or(0.0, |e| e.holdout);
         let kept = spec.repair.as_ref().map_or(1.0, |repair| repair.share);
         let batch = match spec.training.local {
             Some(_) => f64::from(thresholds.n),
-            None => spec.privacy.sampling_rate * total as f64 * fit * kept,
+            None => spec.privacy.sampling_rate * total as f64 * training_share * kept,
         };
         // A node's key chains are hashed forward from the beginning of an epoch, and no further.
-        let schedule = Schedule::of(spec, goes_on);
+        let schedule = Schedule::from_spec(spec, is_continuation);
         let others = u64::from(schedule.queries.max(1))
             + u64::from(schedule.evaluations.max(1))
             + u64::from(schedule.checks);
@@ -87,7 +94,7 @@ impl Plan {
             )));
         }
         let max_empty_rounds = max_empty_rounds(spec, version);
-        let outline = Outline {
+        let outline = PlanInputs {
             spec,
             version,
             thresholds,
@@ -100,11 +107,13 @@ impl Plan {
             growth: growth.as_ref(),
             personal: personal.as_ref(),
             batch,
-            drawn: spec.privacy.sampling_rate * fit * total as f64 / f64::from(thresholds.n) * kept,
+            sampled_records: spec.privacy.sampling_rate * training_share * total as f64
+                / f64::from(thresholds.n)
+                * kept,
             rotation_key,
         };
         let Releases { others, main, privacy } = outline.releases()?;
-        let measuring = others.iter().find(|other| other.operation.measures());
+        let measuring = others.iter().find(|other| other.operation.is_evaluation());
         let rules = measuring.and_then(|measuring| rules(spec, measuring, thresholds.n));
         let gate = gate(spec, &others, thresholds.n);
         Ok(Self {
@@ -133,7 +142,7 @@ impl Plan {
 fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
     match &spec.data.text {
         // Lanes have 31 bits and a sign.
-        _ if spec.is_question() && spec.analysis().is_none() && version.counts_large_tables() => {
+        _ if spec.is_query() && spec.analysis().is_none() && version.counts_large_tables() => {
             (1 << 31) - 1
         }
         Some(_) => MAX_WINDOWS_PER_NODE,
@@ -160,9 +169,9 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
     let n = u16::try_from(n).map_err(|_| PlanError::Size("too many agencies".into()))?;
     let spec: &SecureAggregationSpec = &job.secure_aggregation;
     // A share of 1/n is one agency.
-    let least = if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
-    let corrupt = spec.corrupt_fraction.max(least);
-    let everybody = match job.privacy.mode {
+    let minimum = if version.expects_a_colluder() { 1.0 / f64::from(n.max(1)) } else { 0.0 };
+    let corrupt = spec.corrupt_fraction.max(minimum);
+    let needs_all = match job.privacy.mode {
         // An analysis combines the sums of its rounds, so they must all be over the same records.
         _ if job.analysis().is_some() => true,
         // The central-DP baseline needs every agency's share of the noise.
@@ -171,20 +180,20 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
         PrivacyMode::None => version.repeats_exact_rounds(),
         _ => false,
     };
-    let (missing, least) =
-        if everybody { (0.0, n) } else { (spec.dropout_fraction, spec.min_survivors) };
+    let (missing, minimum) =
+        if needs_all { (0.0, n) } else { (spec.dropout_fraction, spec.min_survivors) };
     // Only simulations that mask nothing have more: see `Manifest::validate`.
     let solve = if n > MAX_ROSTER { Thresholds::unmasked } else { Thresholds::solve };
-    Ok(solve(n, corrupt, missing, least)?)
+    Ok(solve(n, corrupt, missing, minimum)?)
 }
 
 /// Returns the maximum attempts per round. Without noise, attempts are free and every dropout ends one, so the limit is
 /// raised as far as the key chains allow.
 fn max_attempts(spec: &JobSpec, version: Version, rounds: u64) -> u16 {
-    let asked = spec.secure_aggregation.max_attempts;
+    let requested = spec.secure_aggregation.max_attempts;
     if spec.privacy.mode.is_private() || !version.repeats_exact_rounds() {
-        return asked;
+        return requested;
     }
     let room = u16::try_from(MAX_STEPS_AHEAD / rounds).unwrap_or(u16::MAX);
-    asked.max(room.min(MOST_ATTEMPTS))
+    requested.max(room.min(MAX_ATTEMPTS))
 }

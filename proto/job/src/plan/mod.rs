@@ -19,9 +19,9 @@ pub use crate::model::layout::MAX_PARAMETERS;
 pub use crate::operation::Operation;
 
 use crate::calibration::Calibration;
-use crate::evaluation::Rules;
+use crate::evaluation::SelectionRules;
 use crate::fairness::Gate;
-use crate::family::trees::Growth;
+use crate::family::trees::ForestGrower;
 use crate::manifest::ManifestError;
 use crate::model::history::Evaluations;
 use crate::model::layout::ParameterLayout;
@@ -57,7 +57,7 @@ pub struct Plan {
     /// Number of standardised features.
     pub numeric_features: usize,
     /// How the model grows, if it is made of trees.
-    pub(crate) growth: Option<Growth>,
+    pub(crate) growth: Option<ForestGrower>,
     /// The last training rounds, if they recalibrate the model.
     pub(crate) calibration: Option<Calibration>,
     /// The operations other than the main one, in the order of [`Operation::ALL`].
@@ -66,7 +66,7 @@ pub struct Plan {
     /// The operation of each round, if the job runs to its end.
     pub schedule: Schedule,
     /// Early stopping and model selection rules; absent without periodic evaluations.
-    pub rules: Option<Rules>,
+    pub rules: Option<SelectionRules>,
     /// The fairness gate, if the job has one.
     pub gate: Option<Gate>,
     /// Whether the job is a statistical analysis, whose state keeps the sum of every round.
@@ -107,7 +107,7 @@ pub enum PlanError {
 
 impl Plan {
     /// Returns the layout of the whole model, as a trainer uses it.
-    pub fn whole(&self) -> &ParameterLayout {
+    pub fn full_layout(&self) -> &ParameterLayout {
         self.personal.as_ref().map_or(&self.layout, Personal::whole)
     }
 
@@ -120,7 +120,7 @@ impl Plan {
     /// Whether rounds of training sum the histograms of greedy trees.
     #[must_use]
     pub fn sums_histograms(&self) -> bool {
-        self.growth.as_ref().is_some_and(Growth::is_greedy)
+        self.growth.as_ref().is_some_and(ForestGrower::is_greedy)
     }
 
     /// Returns the names of the personalised tensors.
@@ -136,13 +136,13 @@ impl Plan {
 
     /// Returns the plan of an operation, if the job has it.
     #[must_use]
-    pub fn of(&self, kind: Operation) -> Option<&OperationPlan> {
+    pub fn for_operation(&self, kind: Operation) -> Option<&OperationPlan> {
         self.others.iter().chain([&self.main]).find(|planned| planned.operation == kind)
     }
 
     /// Every kind of release that the job has, in the order of [`Operation::ALL`].
     pub fn releases(&self) -> impl Iterator<Item = &OperationPlan> {
-        Operation::ALL.into_iter().filter_map(move |kind| self.of(kind))
+        Operation::ALL.into_iter().filter_map(move |kind| self.for_operation(kind))
     }
 
     /// Returns the job's operations, in the order of [`Operation::ALL`].
@@ -154,7 +154,7 @@ impl Plan {
     /// Returns the plan of a round (counted from 0); `None` past the last. Early stopping depends on the state; see
     /// [`Plan::next`].
     pub fn operation(&self, round: u32) -> Option<&OperationPlan> {
-        self.of(self.schedule.operation(round)?)
+        self.for_operation(self.schedule.operation(round)?)
     }
 
     /// Returns the plan of the round after this state; `None` if no round is left, or early stopping or the fairness
@@ -168,7 +168,11 @@ impl Plan {
     /// Returns the number of spare training attempts that are charged in advance.
     #[must_use]
     pub fn reserved_spare_attempts(&self) -> u32 {
-        if self.main.operation.trains() { self.main.attempts - self.schedule.training } else { 0 }
+        if self.main.operation.is_training() {
+            self.main.attempts - self.schedule.training
+        } else {
+            0
+        }
     }
 
     /// Returns the state initialised from the training seed, for a job without a predecessor. See
@@ -177,7 +181,7 @@ impl Plan {
         let mut state = ModelState::initial(&self.layout, self.numeric_features, training.seed)
             .with_control(training);
         if let Some(growth) = &self.growth {
-            growth.begin(&mut state.parameters);
+            growth.initialise(&mut state.parameters);
         }
         state.evaluations = self.rules.map(|_| Evaluations::default());
         state.kept_sums = (self.gate.is_some() || self.is_analysis).then(Vec::new);

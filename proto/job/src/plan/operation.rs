@@ -124,7 +124,7 @@ impl OperationPlan {
     /// so the integer sensitivity is constant.
     #[must_use]
     pub fn scale_at(&self, state: &ModelState) -> f64 {
-        if self.operation.trains() { self.scale() / state.clip_factor() } else { self.scale() }
+        if self.operation.is_training() { self.scale() / state.clip_factor() } else { self.scale() }
     }
 
     /// Returns the noise standard deviation per coordinate of a sum over `survivors` agencies, in real units.
@@ -135,7 +135,7 @@ impl OperationPlan {
     }
 
     /// Returns the noise model of a statistics sum, including at most half a unit of rounding error per agency.
-    pub(crate) fn noise_of(&self, survivors: usize) -> Noise {
+    pub(crate) fn statistics_noise(&self, survivors: usize) -> Noise {
         if !self.version.scales_by_noise() {
             return Noise::AsInVersion1;
         }
@@ -149,9 +149,10 @@ impl OperationPlan {
     #[must_use]
     pub fn rotation(&self, round: u32) -> Option<Rotation> {
         let key = self.rotation_key?;
-        let turned = (self.vector_len as usize).saturating_sub(self.count_scale().map_or(0, |_| 1));
+        let rotated_len =
+            (self.vector_len as usize).saturating_sub(self.count_scale().map_or(0, |_| 1));
         let seed = tributary_secagg::hash("tributary/rotation/v1", &[&key, &round.to_le_bytes()]);
-        Some(Rotation::new(turned, seed.0))
+        Some(Rotation::new(rotated_len, seed.0))
     }
 
     /// With SCAFFOLD, K times the agencies' learning rate in a 0-based round of training: how far a
@@ -197,8 +198,8 @@ impl OperationPlan {
         summands: impl Into<Summands>,
     ) -> Vec<String> {
         let Summands { kind, survivors } = summands.into();
-        let mut remarks = self.for_attempt(kind, survivors).hidden_spreads(spec, sum, survivors);
-        remarks.extend(self.cut_off(sum));
+        let mut remarks = self.for_attempt(kind, survivors).variance_warnings(spec, sum, survivors);
+        remarks.extend(self.clamping_warning(sum));
         remarks
     }
 

@@ -4,7 +4,7 @@
 use crate::spec::JobSpec;
 
 /// Maximum number of queries awaiting acceptance, besides the one in the slot.
-pub const MAX_WAITING_QUESTIONS: usize = 32;
+pub const MAX_WAITING_QUERIES: usize = 32;
 
 /// Which of a party's slots a job takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,19 +12,19 @@ pub enum Slot {
     /// A slot for training jobs.
     Training,
     /// The slot for queries.
-    Question,
+    Query,
 }
 
 impl JobSpec {
     /// Whether the job is a query or analysis rather than training.
     #[must_use]
-    pub fn is_question(&self) -> bool {
+    pub fn is_query(&self) -> bool {
         self.query.is_some()
     }
 
     /// Returns the slot that the job occupies.
     #[must_use]
     pub fn slot(&self) -> Slot {
-        if self.is_question() { Slot::Question } else { Slot::Training }
+        if self.is_query() { Slot::Query } else { Slot::Training }
     }
 }

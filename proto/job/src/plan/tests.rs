@@ -109,7 +109,7 @@ fn the_parameters_hash_binds_thresholds_noise_and_operation() {
         assert_ne!(base.hash(), other.hash(), "{to}");
     }
     let plan = base.plan();
-    let statistics = plan.params_hash(plan.of(Operation::Statistics).unwrap()).unwrap();
+    let statistics = plan.params_hash(plan.for_operation(Operation::Statistics).unwrap()).unwrap();
     assert_ne!(hash(&base), statistics);
 }
 
@@ -120,7 +120,7 @@ fn a_plan_needs_no_keys_and_is_that_of_the_job_to_come() {
     let hash = |plan: &Plan| plan.params_hash(plan.main()).unwrap();
     assert_eq!(hash(&expected), hash(&plan(JOB)));
     let next = Plan::expected(&spec, &[1000; 5], true).unwrap();
-    assert!(next.of(Operation::Statistics).is_none());
+    assert!(next.for_operation(Operation::Statistics).is_none());
     for (counts, says) in [
         (&[1000; 4][..], "4 declared record counts for 5 agencies"),
         (&[1000, 1000, 0, 1000, 1000][..], "c declares no records"),
@@ -180,7 +180,10 @@ fn a_model_beyond_the_limit_is_refused_before_it_is_laid_out() {
         assert!(error.contains("parameters"), "{error}");
     }
     let model = crate::spec::ModelSpec::Mlp(crate::family::Mlp { hidden: vec![4, 7] });
-    assert_eq!(model.parameters(3, 5), Some(ParameterLayout::of(&model, 3, 5).total() as u64));
+    assert_eq!(
+        model.parameters(3, 5),
+        Some(ParameterLayout::from_model(&model, 3, 5).total() as u64)
+    );
     assert_eq!(model.parameters(usize::MAX, 1), None);
 }
 
@@ -239,8 +242,8 @@ fn a_version_keeps_its_thresholds_and_its_bins() {
         assert_eq!(plan.evaluation().unwrap().vector_len, values);
         assert_eq!(plan.max_attempts, if least == 5 { 16 } else { 3 });
     }
-    assert_eq!(Some(Version::least_for(&manifest(&text).spec)), Version::new(2));
-    assert_eq!(Some(Version::least_for(&manifest(JOB).spec)), Version::new(1));
+    assert_eq!(Some(Version::minimum_for(&manifest(&text).spec)), Version::new(2));
+    assert_eq!(Some(Version::minimum_for(&manifest(JOB).spec)), Version::new(1));
 }
 
 #[test]
@@ -250,7 +253,7 @@ fn a_job_that_standardises_nothing_has_no_statistics_round() {
         .replace(r#"positive = "1", negative = "0""#, r#"classes = ["0", "1", "2"]"#);
     let job = job(&text);
     let plan = job.plan();
-    assert!(plan.of(Operation::Statistics).is_none());
+    assert!(plan.for_operation(Operation::Statistics).is_none());
     assert_eq!((plan.rounds, plan.numeric_features), (10, 0));
     assert_eq!(plan.layout.total(), (3 * 4 + 4) + (4 * 3 + 3));
     assert_eq!(Job::from_canonical(job.text()).unwrap().manifest(), job.manifest());

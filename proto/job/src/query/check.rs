@@ -36,7 +36,7 @@ const MAX_MEASURES: usize = 1000;
 const MAX_STEPS: usize = 10_000;
 
 /// Maximum length of a name or value, in bytes.
-const MAX_TEXT: usize = 256;
+const MAX_TEXT_BYTES: usize = 256;
 
 /// Products of two columns that can be summed.
 const PRODUCTS: [[u8; 2]; 6] = [[0, 0], [1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
@@ -51,8 +51,8 @@ impl QuerySpec {
     pub fn validate(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         let noise = (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
-        found.unless(noise, "noise_multiplier", "must be between 0.1 and 1e6");
-        found.unless(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
+        found.require(noise, "noise_multiplier", "must be between 0.1 and 1e6");
+        found.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
         for (name, column) in &self.columns {
             found.check(column.validate(name));
         }
@@ -60,7 +60,7 @@ impl QuerySpec {
             found.check(check_name("person.column", &person.column));
             let records = (1..=MAX_RECORDS_PER_PERSON).contains(&person.records)
                 || (self.is_exact_analysis() && person.records == u32::MAX);
-            found.unless(records, "person.records", "must be between 1 and 256");
+            found.require(records, "person.records", "must be between 1 and 256");
         }
         let filters = self.tables.iter().filter_map(|tally| tally.filter.as_ref());
         let conditions: usize = self.filter.iter().chain(filters).map(Filter::size).sum();
@@ -68,25 +68,25 @@ impl QuerySpec {
         // Stop here, because the remaining checks would be slow on so large a query.
         if conditions > MAX_CONDITIONS || measures > MAX_MEASURES {
             let problem = "more than 1,000 conditions, or sums that one row adds to";
-            found.say("tables", problem);
-            return found.end();
+            found.report("tables", problem);
+            return found.into_result();
         }
         found.check(check_filter("filter", self.filter.as_ref(), &self.columns));
         if let Some(analysis) = &self.analysis {
             found.check(self.check_analysis(analysis));
-            return found.end();
+            return found.into_result();
         }
-        found.unless(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
+        found.require(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
         for (at, key) in self.groups.iter().enumerate() {
             found.check(key.validate(&format!("groups.{at}"), &self.columns));
         }
-        found.unless((1..=MAX_TABLES).contains(&self.tables.len()), "tables", "between 1 and 16");
+        found.require((1..=MAX_TABLES).contains(&self.tables.len()), "tables", "between 1 and 16");
         for (at, tally) in self.tables.iter().enumerate() {
             found.check(tally.validate(&format!("tables.{at}"), self));
         }
         // Formulas can be resolved only if everything else is valid.
         if !found.is_empty() {
-            return found.end();
+            return found.into_result();
         }
         match self.layout().filter(|layout| layout.len() <= MAX_CELLS) {
             Some(layout) => self.check_answer(&layout),
@@ -100,38 +100,38 @@ impl QuerySpec {
     fn check_answer(&self, layout: &Layout) -> Result<(), SpecError> {
         let (mut found, answer) = (Mistakes::default(), &self.answer);
         let columns = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
-        found.unless(columns, "answer.columns", "between 1 and 64");
+        found.require(columns, "answer.columns", "between 1 and 64");
         let formulas = answer.columns.iter().map(|output| &output.formula);
         let formulas = formulas.chain(answer.order.iter().map(|order| &order.formula));
         let formulas: Vec<&Formula> =
             formulas.chain(answer.having.iter().flat_map(Having::formulas)).collect();
         if formulas.iter().map(|formula| formula.size()).sum::<usize>() > MAX_STEPS {
-            found.say("answer", "at most 10,000 steps in all formulas together");
-            return found.end();
+            found.report("answer", "at most 10,000 steps in all formulas together");
+            return found.into_result();
         }
         let mut names = BTreeSet::new();
         for output in &answer.columns {
             let name = &output.name;
-            found.check(check_line("answer.columns", name, MAX_TEXT));
+            found.check(check_line("answer.columns", name, MAX_TEXT_BYTES));
             // In file output, interval ends are separate columns, whose names must be unique too.
             let of_interval = [format!("{name}_low"), format!("{name}_high")];
             let [low, high] = of_interval.map(|name| names.insert(name));
             if !(names.insert(name.clone()) && low && high) {
-                found.say("answer.columns", format!("two are called {name:?}"));
+                found.report("answer.columns", format!("two are called {name:?}"));
             }
         }
-        let fine = |formula: &&Formula| {
+        let is_valid = |formula: &&Formula| {
             formula.depth() <= MAX_DEPTH
                 && formula.is_finite()
                 && formula.compile(self, layout).is_some()
         };
-        if !formulas.iter().all(fine) {
+        if !formulas.iter().all(is_valid) {
             let problem = "a formula is too deep, or reads a sum that no table has";
-            found.say("answer", problem);
+            found.report("answer", problem);
         }
         let depth = answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
-        found.unless(depth, "answer.having", "at most 20 levels");
-        found.end()
+        found.require(depth, "answer.having", "at most 20 levels");
+        found.into_result()
     }
 }
 
@@ -144,22 +144,23 @@ impl Column {
         match self {
             Self::Number { min, max } => {
                 let bounds = min < max && (max - min).is_finite();
-                found.unless(bounds, &field, "needs finite bounds with min < max");
+                found.require(bounds, &field, "needs finite bounds with min < max");
             }
             Self::Text { values } => {
                 let distinct: BTreeSet<&str> = values.iter().map(|value| value.trim()).collect();
-                let short = values.iter().all(|value| value.len() <= MAX_TEXT);
-                let fine = values.len() <= MAX_VALUES && distinct.len() == values.len() && short;
+                let short = values.iter().all(|value| value.len() <= MAX_TEXT_BYTES);
+                let is_valid =
+                    values.len() <= MAX_VALUES && distinct.len() == values.len() && short;
                 let problem = "at most 1,000 distinct values of at most 256 bytes";
-                found.unless(fine, &field, problem);
+                found.require(is_valid, &field, problem);
             }
             Self::Time { column, min, max, .. } => {
                 found.check(check_name(&field, column));
                 let bounds = min < max && (max - min).is_finite();
-                found.unless(bounds, &field, "needs finite bounds with min < max");
+                found.require(bounds, &field, "needs finite bounds with min < max");
             }
         }
-        found.end()
+        found.into_result()
     }
 }
 
@@ -169,25 +170,25 @@ impl Key {
         let mut found = Mistakes::default();
         match self {
             Self::Values { .. } => {
-                found.unless(!is_number, field, "a column of numbers has no values: use bands");
+                found.require(!is_number, field, "a column of numbers has no values: use bands");
             }
             Self::Numbers { values, .. } => {
-                found.unless(is_number, field, "needs a column of numbers");
+                found.require(is_number, field, "needs a column of numbers");
                 let ascending = values.is_sorted_by(|a, b| a < b);
                 let finite = values.iter().all(|value| value.is_finite());
-                let fine = values.len() <= MAX_VALUES && ascending && finite;
-                found.unless(fine, field, "at most 1,000 ascending numbers");
+                let is_valid = values.len() <= MAX_VALUES && ascending && finite;
+                found.require(is_valid, field, "at most 1,000 ascending numbers");
             }
             Self::Bands { width, first, count, times, .. } => {
-                found.unless(is_number, field, "needs a column of numbers");
+                found.require(is_number, field, "needs a column of numbers");
                 let positive = width.is_finite() && *width > 0.0 && times.is_finite();
-                found.unless(positive, field, "needs a finite width above 0");
+                found.require(positive, field, "needs a finite width above 0");
                 let whole = first.unsigned_abs() < 1 << 52;
                 let count = (1..=MAX_VALUES).contains(&(*count as usize));
-                found.unless(whole && count, field, "between 1 and 1,000 bands, near 0");
+                found.require(whole && count, field, "between 1 and 1,000 bands, near 0");
             }
         }
-        found.end()
+        found.into_result()
     }
 }
 
@@ -198,27 +199,23 @@ impl Tally {
         if let Some(bands) = &self.bands {
             found.check(bands.validate(field, &spec.columns));
             let ranked = !matches!(bands, Key::Values { .. });
-            found.unless(ranked, field, "values have no order: use numbers or bands");
+            found.require(ranked, field, "values have no order: use numbers or bands");
         }
         let alone = self.rows && self.moments.is_empty();
         let plain = self.bands.is_none() && !self.persons;
-        found.unless(alone || plain, field, "bands and persons are counted and nothing else");
+        found.require(alone || plain, field, "bands and persons are counted and nothing else");
         let known = !self.persons || spec.person.is_some();
-        found.unless(known, field, "counts persons, but the query has no person column");
+        found.require(known, field, "counts persons, but the query has no person column");
         let mut seen = BTreeSet::new();
         let mut counted = self.rows;
         for moments in &self.moments {
             found.check(moments.validate(field, &spec.columns));
-            found.unless(seen.insert(&moments.columns), field, "lists the same columns twice");
+            found.require(seen.insert(&moments.columns), field, "lists the same columns twice");
             counted |= moments.products.contains(&[0, 0]);
         }
         let all = self.moments.iter().all(|m| self.rows || m.products.contains(&[0, 0]));
-        found.unless(
-            counted && all,
-            field,
-            "counts no rows, so its sums cannot be interpreted",
-        );
-        found.end()
+        found.require(counted && all, field, "counts no rows, so its sums cannot be interpreted");
+        found.into_result()
     }
 }
 
@@ -227,21 +224,23 @@ impl Moments {
         let mut found = Mistakes::default();
         let ordered = self.columns.is_sorted_by(|a, b| a < b);
         let few = (1..=2).contains(&self.columns.len());
-        found.unless(few && ordered, field, "one column, or two in ascending order");
+        found.require(few && ordered, field, "one column, or two in ascending order");
         let distinct: BTreeSet<_> = self.products.iter().collect();
         let known = self.products.iter().all(|powers| {
             PRODUCTS.contains(powers) && (self.columns.len() == 2 || powers.last() == Some(&0))
         });
-        let fine = known && distinct.len() == self.products.len();
-        found.unless(fine, field, "distinct products of at most two factors");
+        let is_valid = known && distinct.len() == self.products.len();
+        found.require(is_valid, field, "distinct products of at most two factors");
         let sums = self.products.iter().any(|powers| *powers != [0, 0]);
         for column in &self.columns {
             match is_number(field, column, columns) {
-                Ok(is_number) => found.unless(is_number || !sums, field, "only numeric columns can be summed"),
+                Ok(is_number) => {
+                    found.require(is_number || !sums, field, "only numeric columns can be summed")
+                }
                 Err(error) => _ = found.check(Err(error)),
             }
         }
-        found.end()
+        found.into_result()
     }
 }
 
@@ -256,8 +255,8 @@ fn is_number(field: &str, column: &str, columns: &Columns) -> Result<bool, SpecE
 }
 
 fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
-    check_line(field, name, MAX_TEXT)?;
-    let fits = !name.is_empty() && name.trim() == name && name.len() <= MAX_TEXT;
+    check_line(field, name, MAX_TEXT_BYTES)?;
+    let fits = !name.is_empty() && name.trim() == name && name.len() <= MAX_TEXT_BYTES;
     require(fits, field, "a name is 1 to 256 bytes without blanks around it")
 }
 
@@ -271,24 +270,24 @@ fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Resu
             Filter::All(_) | Filter::Any(_) | Filter::Not(_) => continue,
             Filter::Missing { column } => (column, None),
             Filter::Compare { column, to, .. } => {
-                found.unless(to.is_finite(), field, "compares with a non-finite number");
+                found.require(to.is_finite(), field, "compares with a non-finite number");
                 (column, Some(true))
             }
             Filter::In { column, values } => {
                 let listed = columns.get(column).map(Column::values).unwrap_or_default();
                 let listed: BTreeSet<&String> = listed.iter().collect();
                 let known = values.iter().all(|value| listed.contains(value));
-                found.unless(known, field, "asks for a value that its column does not list");
+                found.require(known, field, "asks for a value that its column does not list");
                 (column, Some(false))
             }
         };
         match is_number(field, column, columns) {
             Ok(is_number) => {
                 let fits = fits.is_none_or(|numbers| numbers == is_number);
-                found.unless(fits, field, "compares texts with numbers");
+                found.require(fits, field, "compares texts with numbers");
             }
             Err(error) => _ = found.check(Err(error)),
         }
     }
-    found.end()
+    found.into_result()
 }

@@ -35,14 +35,14 @@ impl Draws {
     /// Reshuffles the deviates and returns them.
     pub(super) fn shuffled(&mut self) -> &[f64] {
         for last in (1..self.scores.len()).rev() {
-            self.scores.swap(last, (mixed(&mut self.state) % (last as u64 + 1)) as usize);
+            self.scores.swap(last, (splitmix64(&mut self.state) % (last as u64 + 1)) as usize);
         }
         &self.scores
     }
 }
 
 /// A generator of 64 bits (splitmix64).
-fn mixed(state: &mut u64) -> u64 {
+fn splitmix64(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -51,7 +51,7 @@ fn mixed(state: &mut u64) -> u64 {
 
 /// Returns the central 95 % interval of the values; `None` if more than 5 % of the draws gave no value. An interval
 /// from the rest would undercover: 83 % for a correlation with a nearly constant column.
-pub(super) fn ends(mut values: Vec<f64>) -> Option<(f64, f64)> {
+pub(super) fn percentile_interval(mut values: Vec<f64>) -> Option<(f64, f64)> {
     if values.len() < DRAWS - DRAWS / 20 {
         return None;
     }
@@ -72,15 +72,18 @@ mod tests {
     #[test]
     fn deviates_are_normal_and_the_ends_hold_95_in_100() {
         let mut draws = Draws::new();
-        let (low, high) = ends(draws.shuffled().to_vec()).unwrap();
+        let (low, high) = percentile_interval(draws.shuffled().to_vec()).unwrap();
         assert!((low + 1.96).abs() < 3e-3 && (high - 1.96).abs() < 3e-3, "{low} {high}");
         let square: f64 = draws.shuffled().iter().map(|z| z * z).sum();
         assert!((square / DRAWS as f64 - 1.0).abs() < 0.01);
         // A sum of two is wider by the square root of two.
         let first = draws.shuffled().to_vec();
         let sum = first.iter().zip(draws.shuffled()).map(|(a, b)| a + b).collect();
-        let (low, high) = ends(sum).unwrap();
+        let (low, high) = percentile_interval(sum).unwrap();
         assert!(((high - low) / 2.0 / 1.96 / 2.0_f64.sqrt() - 1.0).abs() < 0.1, "{low} {high}");
-        assert!(ends(vec![1.0; 370]).is_none() && ends(vec![1.0; 390]).is_some());
+        assert!(
+            percentile_interval(vec![1.0; 370]).is_none()
+                && percentile_interval(vec![1.0; 390]).is_some()
+        );
     }
 }

@@ -66,7 +66,7 @@ pub enum Filter {
 
 impl Truth {
     /// Converts a boolean.
-    pub fn of(holds: bool) -> Self {
+    pub fn from_bool(holds: bool) -> Self {
         if holds { Self::Yes } else { Self::No }
     }
 
@@ -107,7 +107,7 @@ impl Comparison {
 
     /// Returns the equivalent comparison with the operands swapped.
     #[must_use]
-    pub fn turned(self) -> Self {
+    pub fn swapped(self) -> Self {
         match self {
             Self::Less => Self::Greater,
             Self::LessOrEqual => Self::GreaterOrEqual,
@@ -165,7 +165,7 @@ mod tests {
         use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
         for is in [Less, LessOrEqual, Equal, GreaterOrEqual, Greater] {
             for (a, b) in [(1.0, 2.0), (2.0, 2.0), (3.0, 2.0)] {
-                assert_eq!(is.holds(a, b), is.turned().holds(b, a), "{is:?} {a} {b}");
+                assert_eq!(is.holds(a, b), is.swapped().holds(b, a), "{is:?} {a} {b}");
             }
         }
     }

@@ -75,7 +75,7 @@ impl Key {
     }
 
     /// The cell of a number; `None` for one that is not listed.
-    pub fn of_number(&self, number: f64) -> Option<usize> {
+    pub fn cell_for_number(&self, number: f64) -> Option<usize> {
         match self {
             Self::Values { .. } => None,
             // Adding 0.0 normalises negative zero.
@@ -95,14 +95,14 @@ impl Key {
             return Label::Missing;
         }
         let number = |column: &String, number: f64| {
-            let name = columns.get(column).and_then(|column| column.name(number));
+            let name = columns.get(column).and_then(|column| column.format_value(number));
             name.map_or(Label::Number(number), Label::Text)
         };
         match self {
             Self::Values { column } => {
                 let values = columns.get(column).map(Column::values).unwrap_or_default();
                 match values.get(cell) {
-                    Some(text) if Column::is_truth(values) => Label::Truth(text == "true"),
+                    Some(text) if Column::is_boolean(values) => Label::Truth(text == "true"),
                     Some(text) => Label::Text(text.clone()),
                     None => Label::Others,
                 }
@@ -136,7 +136,7 @@ mod tests {
         for (number, start) in
             [(-30.0, -30.0), (-0.1, -15.0), (0.0, 0.0), (44.9, 30.0), (99.0, 30.0), (-99.0, -30.0)]
         {
-            let cell = bands.of_number(number).unwrap();
+            let cell = bands.cell_for_number(number).unwrap();
             assert_eq!(bands.label(cell, &BTreeMap::new()), Label::Number(start), "{number}");
         }
         assert_eq!(bands.cells(&BTreeMap::new()), 6);
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(found[..2], [Label::Truth(false), Label::Truth(true)]);
         let months = Key::Numbers { column: "m".into(), values: vec![0.0, 7.0] };
         assert_eq!(labels(&months)[1..3], [Label::Number(7.0), Label::Others]);
-        let cells = [-0.0, 7.0, 8.0].map(|number| months.of_number(number));
+        let cells = [-0.0, 7.0, 8.0].map(|number| months.cell_for_number(number));
         assert_eq!(cells, [Some(0), Some(1), None]);
     }
 }

@@ -11,13 +11,13 @@
 mod analysis;
 mod answer;
 mod check;
+mod description;
 mod draws;
 mod filter;
 mod formula;
 mod key;
 mod norm;
 mod overlap;
-mod plain_words;
 mod possible;
 mod release;
 mod tally;
@@ -34,7 +34,7 @@ pub use filter::{Comparison, Filter, Truth};
 pub use formula::{Formula, Operator};
 pub use key::{Key, Label};
 pub use overlap::is_possible;
-pub use tally::{Layout, MOST_SUMS, Measure, Moments, TableLayout, Tally};
+pub use tally::{Layout, MAX_SUMS, Measure, Moments, TableLayout, Tally};
 pub use time::{TimeField, TimePart, TimeUnit};
 pub use tributary_dp::Grid;
 
@@ -80,7 +80,7 @@ pub enum Column {
         /// The values.
         values: Vec<String>,
     },
-    /// A date or timestamp, converted to a number; see [`TimePart::of`].
+    /// A date or timestamp, converted to a number; see [`TimePart::extract`].
     Time {
         /// The column of the table.
         column: String,
@@ -120,8 +120,8 @@ impl QuerySpec {
         columns.chain(order).chain(having).any(Formula::is_weighted)
     }
 
-    /// Whether the query reads dates, which needs [`Version::WITH_DAYS`](crate::Version::WITH_DAYS).
-    pub fn reads_days(&self) -> bool {
+    /// Whether the query reads dates, which needs [`Version::WITH_DATES`](crate::Version::WITH_DATES).
+    pub fn reads_dates(&self) -> bool {
         self.columns.values().any(|column| matches!(column, Column::Time { .. }))
     }
 }
@@ -144,9 +144,9 @@ impl Column {
     }
 
     /// Formats a value as a date or timestamp, if it represents one.
-    fn name(&self, number: f64) -> Option<String> {
+    fn format_value(&self, number: f64) -> Option<String> {
         match self {
-            Self::Time { part, .. } => part.name(number),
+            Self::Time { part, .. } => part.format_value(number),
             Self::Number { .. } | Self::Text { .. } => None,
         }
     }
@@ -160,7 +160,7 @@ impl Column {
     }
 
     /// Whether the values are those of a boolean column.
-    pub fn is_truth(values: &[String]) -> bool {
+    pub fn is_boolean(values: &[String]) -> bool {
         values == ["false", "true"]
     }
 }

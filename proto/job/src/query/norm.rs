@@ -19,7 +19,7 @@ use super::{Person, QuerySpec, Tally, overlap};
 use crate::version::Version;
 
 /// Maximum weight of a person in a person count.
-const HEAVIEST: u32 = 1 << 10;
+const MAX_PERSON_WEIGHT: u32 = 1 << 10;
 
 impl Tally {
     /// Square of the largest L2 norm that one row adds.
@@ -45,18 +45,18 @@ impl QuerySpec {
                     let filters = self.tables.iter().map(|tally| tally.filter.as_ref());
                     let tables: Vec<_> = filters.zip(weights).collect();
                     // Noise needs a scale, even if the conditions never hold.
-                    overlap::heaviest(self.filter.as_ref(), &tables).max(1)
+                    overlap::max_weight(self.filter.as_ref(), &tables).max(1)
                 }
                 false => weights.fold(0, u64::saturating_add),
             };
         };
-        let (persons, rows) = self.parts(person, together);
-        let weight = u64::from(self.weight(version));
+        let (persons, rows) = self.squared_norm_parts(person, together);
+        let weight = u64::from(self.person_weight(version));
         persons.saturating_mul(weight * weight).saturating_add(rows)
     }
 
     /// Squares of the norms of tables that count persons, each as 1, and of all others.
-    fn parts(&self, person: &Person, together: bool) -> (u64, u64) {
+    fn squared_norm_parts(&self, person: &Person, together: bool) -> (u64, u64) {
         let records = u64::from(person.records);
         let norm_of = |tally: &Tally| {
             let times = match (tally.persons, together) {
@@ -74,18 +74,18 @@ impl QuerySpec {
     }
 
     /// Returns a person's weight in person counts: the largest that raises the squared norm by at most a quarter.
-    fn weight(&self, version: Version) -> u32 {
+    fn person_weight(&self, version: Version) -> u32 {
         let bounded = self.person.as_ref().filter(|person| person.records < u32::MAX);
         let Some(person) = bounded.filter(|_| version.bounds_rows_together()) else { return 1 };
-        let (persons, rows) = self.parts(person, true);
-        let most = rows / persons.saturating_mul(4).max(1);
-        u32::try_from(most.isqrt()).unwrap_or(u32::MAX).clamp(1, HEAVIEST)
+        let (persons, rows) = self.squared_norm_parts(person, true);
+        let max_squared_weight = rows / persons.saturating_mul(4).max(1);
+        u32::try_from(max_squared_weight.isqrt()).unwrap_or(u32::MAX).clamp(1, MAX_PERSON_WEIGHT)
     }
 
     /// Sets the person weights that this manifest version uses for counting and for decoding the answer.
     #[must_use]
-    pub fn weighed(mut self, version: Version) -> Self {
-        let weight = self.weight(version);
+    pub fn with_person_weights(mut self, version: Version) -> Self {
+        let weight = self.person_weight(version);
         self.tables
             .iter_mut()
             .filter(|tally| tally.persons)
@@ -106,7 +106,7 @@ mod tests {
     use super::super::{Filter, Person};
     use super::*;
 
-    const BEFORE: Version = Version::WITH_ROOM;
+    const BEFORE: Version = Version::WITH_HEADROOM;
 
     fn rows() -> Tally {
         Tally { rows: true, ..Tally::default() }
@@ -170,7 +170,8 @@ mod tests {
         let of = |tables: &[Tally], records| {
             let person = Some(Person { column: "who".into(), records });
             let spec = QuerySpec { tables: tables.to_vec(), person, ..spec() };
-            let weights = |version| spec.clone().weighed(version).tables.last().unwrap().weight;
+            let weights =
+                |version| spec.clone().with_person_weights(version).tables.last().unwrap().weight;
             (weights(Version::NEWEST), weights(BEFORE), spec.norm_squared(Version::NEWEST))
         };
         assert_eq!(of(&[rows(), persons.clone()], 16), (8, 1, 256 + 64));

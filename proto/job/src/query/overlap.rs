@@ -1,8 +1,8 @@
 //! Finds which tables of sums one row can reach at once, by branch and bound over their conditions.
 //!
 //! The search fixes one column at a time to a class of values (`possible.rs`) and treats the remaining columns as
-//! unconstrained. Every step therefore gives an upper bound, and the result is exact if [`EFFORT`] suffices. Columns
-//! are assumed independent, which can only overestimate.
+//! unconstrained. Every step therefore gives an upper bound, and the result is exact if [`SEARCH_BUDGET`] suffices.
+//! Columns are assumed independent, which can only overestimate.
 //!
 //! All parties compute this, so the search order and budget are part of manifest version 10.
 
@@ -12,37 +12,37 @@ use super::Filter;
 use super::possible::{Columns, Condition};
 
 /// Maximum condition evaluations before the search settles for its upper bound; a few hundredths of a second.
-const EFFORT: usize = 1 << 22;
+const SEARCH_BUDGET: usize = 1 << 22;
 
 /// The largest total weight of tables, each with its condition, that one row can be in. `common` has to hold for all of
 /// them.
-pub(super) fn heaviest(common: Option<&Filter>, tables: &[(Option<&Filter>, u64)]) -> u64 {
-    heaviest_within(EFFORT, common, tables)
+pub(super) fn max_weight(common: Option<&Filter>, tables: &[(Option<&Filter>, u64)]) -> u64 {
+    max_weight_within(SEARCH_BUDGET, common, tables)
 }
 
 /// Whether the condition is satisfiable. Returns true if the search budget runs out.
 pub fn is_possible(condition: Option<&Filter>) -> bool {
-    heaviest(condition, &[(None, 1)]) > 0
+    max_weight(condition, &[(None, 1)]) > 0
 }
 
-fn heaviest_within(
+fn max_weight_within(
     effort: usize,
     common: Option<&Filter>,
     tables: &[(Option<&Filter>, u64)],
 ) -> u64 {
     let filters = || common.into_iter().chain(tables.iter().filter_map(|(filter, _)| *filter));
-    let mut columns = Columns::of(filters());
-    let common = Condition::of(common, &mut columns);
+    let mut columns = Columns::from_filters(filters());
+    let common = Condition::compile(common, &mut columns);
     let tables =
-        tables.iter().map(|(filter, weight)| (Condition::of(*filter, &mut columns), *weight));
+        tables.iter().map(|(filter, weight)| (Condition::compile(*filter, &mut columns), *weight));
     let tables = tables.collect();
     let kinds = columns.kinds();
     let size = 1 + filters().map(Filter::size).sum::<usize>();
     let row = vec![None; kinds.len()];
-    let mut search = Search { common, tables, kinds, size, row, effort, heaviest: 0 };
+    let mut search = Search { common, tables, kinds, size, row, effort, max_weight: 0 };
     let order = search.order();
-    search.look(&order, search.bound());
-    search.heaviest
+    search.explore(&order, search.bound());
+    search.max_weight
 }
 
 /// The search state: a row whose cells are fixed one by one.
@@ -56,7 +56,7 @@ struct Search {
     row: Vec<Option<usize>>,
     effort: usize,
     /// The largest total weight found so far.
-    heaviest: u64,
+    max_weight: u64,
 }
 
 impl Search {
@@ -101,8 +101,8 @@ impl Search {
     }
 
     /// Searches the completions of the partial row, whose weights are at most `bound`.
-    fn look(&mut self, open: &[usize], bound: u64) {
-        if bound <= self.heaviest {
+    fn explore(&mut self, open: &[usize], bound: u64) {
+        if bound <= self.max_weight {
             return;
         }
         let next = open.split_first().and_then(|(column, open)| {
@@ -111,12 +111,12 @@ impl Search {
         });
         // The row is complete, or the budget is exhausted.
         let Some((column, open, bounds)) = next else {
-            self.heaviest = bound;
+            self.max_weight = bound;
             return;
         };
         for (bound, kind) in bounds {
             self.fix(column, Some(kind));
-            self.look(open, bound);
+            self.explore(open, bound);
         }
         self.fix(column, None);
     }
@@ -144,14 +144,14 @@ mod tests {
             Filter::Any(parts) => Truth::any(parts.iter().map(|part| holds(part, row))),
             Filter::Not(part) => !holds(part, row),
             Filter::Missing { column } if column.starts_with('x') => {
-                Truth::of(number(column).is_none())
+                Truth::from_bool(number(column).is_none())
             }
-            Filter::Missing { column } => Truth::of(text(column).is_none()),
-            Filter::In { column, values } => text(column)
-                .map_or(Truth::Unknown, |text| Truth::of(values.iter().any(|value| value == text))),
-            Filter::Compare { column, is, to } => {
-                number(column).map_or(Truth::Unknown, |number| Truth::of(is.holds(number, *to)))
-            }
+            Filter::Missing { column } => Truth::from_bool(text(column).is_none()),
+            Filter::In { column, values } => text(column).map_or(Truth::Unknown, |text| {
+                Truth::from_bool(values.iter().any(|value| value == text))
+            }),
+            Filter::Compare { column, is, to } => number(column)
+                .map_or(Truth::Unknown, |number| Truth::from_bool(is.holds(number, *to))),
         }
     }
 
@@ -214,9 +214,9 @@ mod tests {
             };
             let heaviest = every_row().iter().map(weight).max().unwrap();
             let given: Vec<_> = tables.iter().map(|(filter, weight)| (filter.as_ref(), *weight)).collect();
-            prop_assert_eq!(super::heaviest(common.as_ref(), &given), heaviest);
+            prop_assert_eq!(super::max_weight(common.as_ref(), &given), heaviest);
             let all: u64 = given.iter().map(|(_, weight)| weight).sum();
-            let found = heaviest_within(hurry, common.as_ref(), &given);
+            let found = max_weight_within(hurry, common.as_ref(), &given);
             prop_assert!((heaviest..=all).contains(&found), "{found}, not {heaviest} to {all}");
         }
     }
@@ -236,6 +236,6 @@ mod tests {
             })
             .collect();
         let tables: Vec<_> = filters.iter().map(|filter| (Some(filter), 1)).collect();
-        assert_eq!(heaviest(None, &tables), 16);
+        assert_eq!(max_weight(None, &tables), 16);
     }
 }

@@ -21,12 +21,12 @@ struct Constants<'a> {
 #[derive(Default)]
 pub(super) struct Columns<'a> {
     constants: BTreeMap<&'a str, Constants<'a>>,
-    said: BTreeMap<&'a str, Vec<Vec<Truth>>>,
+    truth_tables: BTreeMap<&'a str, Vec<Vec<Truth>>>,
 }
 
 impl<'a> Columns<'a> {
     /// Collects the columns and constants of the conditions.
-    pub(super) fn of(filters: impl Iterator<Item = &'a Filter>) -> Self {
+    pub(super) fn from_filters(filters: impl Iterator<Item = &'a Filter>) -> Self {
         let mut columns = Self::default();
         filters.for_each(|filter| columns.collect(filter));
         columns
@@ -54,12 +54,12 @@ impl<'a> Columns<'a> {
     /// Returns, for each column, the value classes that the compiled conditions distinguish.
     pub(super) fn kinds(&self) -> Vec<Vec<usize>> {
         let of_column = |column: &&str| {
-            let said = self.said.get(column).map(Vec::as_slice).unwrap_or_default();
+            let truth_tables = self.truth_tables.get(column).map(Vec::as_slice).unwrap_or_default();
             let of_kind = |kind: usize| -> Vec<Option<Truth>> {
-                said.iter().map(|truths| truths.get(kind).copied()).collect()
+                truth_tables.iter().map(|truths| truths.get(kind).copied()).collect()
             };
             let mut seen = BTreeSet::new();
-            let kinds = 0..said.first().map_or(0, Vec::len);
+            let kinds = 0..truth_tables.first().map_or(0, Vec::len);
             kinds.filter(|kind| seen.insert(of_kind(*kind))).collect()
         };
         self.constants.keys().map(of_column).collect()
@@ -75,14 +75,15 @@ impl Constants<'_> {
         let texts = self.texts.iter();
         match filter {
             Filter::In { values, .. } => {
-                let asked: BTreeSet<&str> = values.iter().map(String::as_str).collect();
-                let texts = texts.map(|text| Truth::of(asked.contains(text)));
+                let listed: BTreeSet<&str> = values.iter().map(String::as_str).collect();
+                let texts = texts.map(|text| Truth::from_bool(listed.contains(text)));
                 let others = [Truth::Unknown, Truth::No].into_iter();
                 others.chain(texts).chain(numbers.map(|_| Truth::No)).collect()
             }
             Filter::Compare { is, to, .. } => {
                 let constant = place(to) as f64;
-                let numbers = numbers.map(|number| Truth::of(is.holds(number as f64, constant)));
+                let numbers =
+                    numbers.map(|number| Truth::from_bool(is.holds(number as f64, constant)));
                 let others = [Truth::Unknown; 2].into_iter();
                 others.chain(texts.map(|_| Truth::Unknown)).chain(numbers).collect()
             }
@@ -107,7 +108,7 @@ impl Possible {
     const NOTHING: Self = Self { no: false, unknown: false, yes: false };
     const YES: Self = Self { yes: true, ..Self::NOTHING };
 
-    fn or_be(self, truth: Truth) -> Self {
+    fn with(self, truth: Truth) -> Self {
         Self {
             no: self.no | (truth == Truth::No),
             unknown: self.unknown | (truth == Truth::Unknown),
@@ -141,15 +142,15 @@ pub(super) enum Condition {
 
 impl Condition {
     /// Compiles a filter whose constants are already in `columns`; `None` is always true.
-    pub(super) fn of<'a>(filter: Option<&'a Filter>, columns: &mut Columns<'a>) -> Self {
+    pub(super) fn compile<'a>(filter: Option<&'a Filter>, columns: &mut Columns<'a>) -> Self {
         let mut all = |parts: &'a [Filter]| {
-            parts.iter().map(|part| Self::of(Some(part), columns)).collect::<Vec<_>>()
+            parts.iter().map(|part| Self::compile(Some(part), columns)).collect::<Vec<_>>()
         };
         match filter {
             None => Self::All(Vec::new()),
             Some(Filter::All(parts)) => Self::All(all(parts)),
             Some(Filter::Any(parts)) => Self::Any(all(parts)),
-            Some(Filter::Not(part)) => Self::Not(Box::new(Self::of(Some(part), columns))),
+            Some(Filter::Not(part)) => Self::Not(Box::new(Self::compile(Some(part), columns))),
             Some(
                 filter @ (Filter::Compare { column, .. }
                 | Filter::In { column, .. }
@@ -159,8 +160,8 @@ impl Condition {
                 let place = constants.keys().take_while(|known| *known < &column.as_str()).count();
                 let truths = constants.get(column.as_str()).map(|known| known.truths(filter));
                 let truths = truths.unwrap_or_default();
-                columns.said.entry(column).or_default().push(truths.clone());
-                let any = truths.iter().copied().fold(Possible::NOTHING, Possible::or_be);
+                columns.truth_tables.entry(column).or_default().push(truths.clone());
+                let any = truths.iter().copied().fold(Possible::NOTHING, Possible::with);
                 Self::Cell(place, truths, any)
             }
         }
@@ -181,7 +182,7 @@ impl Condition {
             Self::Cell(column, truths, any) => {
                 let kind = row.get(*column).copied().flatten();
                 let truth = kind.and_then(|kind| truths.get(kind));
-                truth.map_or(*any, |truth| Possible::NOTHING.or_be(*truth))
+                truth.map_or(*any, |truth| Possible::NOTHING.with(*truth))
             }
         }
     }

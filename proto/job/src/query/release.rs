@@ -11,7 +11,7 @@ impl QuerySpec {
     pub fn release(
         &self,
         thresholds: &Thresholds,
-        most_rows: u64,
+        max_rows: u64,
         version: Version,
     ) -> ReleaseParameters {
         ReleaseParameters {
@@ -24,7 +24,7 @@ impl QuerySpec {
             min_survivors: thresholds.u_min,
             colluders: thresholds.corrupt.max(1),
             float_error: 0.0,
-            max_units_per_node: most_rows.max(1),
+            max_units_per_node: max_rows.max(1),
             noise: NoiseScope::Distributed,
             count_noise: None,
             compact: None,

@@ -6,7 +6,7 @@ use super::{Filter, Key, QuerySpec};
 
 /// Maximum length of any query vector, 32 MiB at each agency. Queries with noise have a lower limit; see
 /// [`MAX_CELLS`](super::MAX_CELLS).
-pub const MOST_SUMS: usize = 1 << 22;
+pub const MAX_SUMS: usize = 1 << 22;
 
 /// One table of sums. Each selected row falls into one cell and adds its measures there.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -27,8 +27,8 @@ pub struct Tally {
     /// Further sums, with each column list at most once.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moments: Vec<Moments>,
-    /// A person's weight in a person count; see [`QuerySpec::weighed`]. It is derived from the query and not
-    /// serialised; 0 means 1.
+    /// A person's weight in a person count; see [`QuerySpec::with_person_weights`]. It is derived from the query and
+    /// not serialised; 0 means 1.
     #[serde(skip)]
     pub weight: u32,
 }
@@ -104,7 +104,7 @@ impl Layout {
 }
 
 impl QuerySpec {
-    /// Returns the layout; `None` if it is empty or exceeds [`MOST_SUMS`], which bounds allocations for an unvalidated
+    /// Returns the layout; `None` if it is empty or exceeds [`MAX_SUMS`], which bounds allocations for an unvalidated
     /// query.
     pub fn layout(&self) -> Option<Layout> {
         let keys: Vec<usize> = self.groups.iter().map(|key| key.cells(&self.columns)).collect();
@@ -117,7 +117,7 @@ impl QuerySpec {
             width = width.checked_add(bands.checked_mul(measures)?)?;
         }
         let len = groups.checked_mul(width)?;
-        (1..=MOST_SUMS).contains(&len).then_some(Layout { keys, groups, tables, width })
+        (1..=MAX_SUMS).contains(&len).then_some(Layout { keys, groups, tables, width })
     }
 }
 

@@ -196,6 +196,6 @@ proptest! {
             let total = vec![total.first().copied().unwrap_or(7); layout.len()];
             let _ = spec.answer(&total, Accuracy::exact(grid));
         }
-        spec.in_words();
+        spec.describe_query();
     }
 }

@@ -4,7 +4,7 @@
 //! wall-clock times.
 
 use serde::{Deserialize, Serialize};
-use tributary_value::calendar::{Civil, DAY, Moment};
+use tributary_value::calendar::{CivilDate, Moment, SECONDS_PER_DAY};
 
 /// The part of a date or timestamp that a query uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,29 +69,29 @@ pub enum TimeField {
 impl TimePart {
     /// Extracts this part from a timestamp. A date without a time counts as midnight.
     #[must_use]
-    pub fn of(self, moment: Moment) -> i64 {
+    pub fn extract(self, moment: Moment) -> i64 {
         match self {
-            Self::Unit(unit) => unit.of(moment),
-            Self::Field(field) => field.of(moment),
+            Self::Unit(unit) => unit.extract(moment),
+            Self::Field(field) => field.extract(moment),
         }
     }
 
     /// Formats a truncated value as the start of its unit; `None` for fields.
     #[must_use]
-    pub fn name(self, number: f64) -> Option<String> {
+    pub fn format_value(self, number: f64) -> Option<String> {
         match self {
-            Self::Unit(unit) => Some(written(unit.beginning(number as i64))),
+            Self::Unit(unit) => Some(format_timestamp(unit.beginning(number as i64))),
             Self::Field(_) => None,
         }
     }
 
     /// Whether a timestamp is at the start of its unit.
     #[must_use]
-    pub fn begins(self, moment: Moment) -> bool {
+    pub fn is_unit_start(self, moment: Moment) -> bool {
         let seconds = moment.seconds.filter(|seconds| *seconds > 0);
         match self {
             Self::Unit(unit) => {
-                let first = unit.beginning(unit.of(moment));
+                let first = unit.beginning(unit.extract(moment));
                 let first =
                     Moment { seconds: first.seconds.filter(|seconds| *seconds > 0), ..first };
                 first == Moment { seconds, ..moment }
@@ -104,14 +104,16 @@ impl TimePart {
     #[must_use]
     pub fn bounds(self, first: Moment, last: Moment) -> (i64, i64) {
         match self {
-            Self::Unit(_) | Self::Field(TimeField::Year) => (self.of(first), self.of(last)),
+            Self::Unit(_) | Self::Field(TimeField::Year) => {
+                (self.extract(first), self.extract(last))
+            }
             Self::Field(field) => field.range(),
         }
     }
 
     /// Whether a date without a time determines this part.
     #[must_use]
-    pub fn is_of_days(self) -> bool {
+    pub fn is_date_part(self) -> bool {
         use TimeUnit::{Hour, Minute, Second};
         !matches!(
             self,
@@ -122,7 +124,7 @@ impl TimePart {
 
     /// Returns a description such as `month of the year`.
     #[must_use]
-    pub fn in_words(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Unit(unit) => match unit {
                 TimeUnit::Second => "moment",
@@ -151,10 +153,10 @@ impl TimePart {
 }
 
 impl TimeUnit {
-    fn of(self, moment: Moment) -> i64 {
-        let seconds = || moment.days * DAY + i64::from(moment.seconds.unwrap_or(0));
+    fn extract(self, moment: Moment) -> i64 {
+        let seconds = || moment.days * SECONDS_PER_DAY + i64::from(moment.seconds.unwrap_or(0));
         let months = || {
-            let Civil { year, month, .. } = moment.civil();
+            let CivilDate { year, month, .. } = moment.civil();
             (year - 1970) * 12 + i64::from(month) - 1
         };
         match self {
@@ -174,14 +176,14 @@ impl TimeUnit {
     fn beginning(self, number: i64) -> Moment {
         let of_months = |months: i64| {
             let (year, month) = (1970 + months.div_euclid(12), months.rem_euclid(12) as u32 + 1);
-            let days = Civil { year, month, day: 1 }.days();
-            Moment { days: days.unwrap_or(i64::MAX / DAY / 2), seconds: None }
+            let days = CivilDate { year, month, day: 1 }.days();
+            Moment { days: days.unwrap_or(i64::MAX / SECONDS_PER_DAY / 2), seconds: None }
         };
         let of_days = |days: i64| Moment { days, seconds: None };
         match self {
-            Self::Second => Moment::of_seconds(number),
-            Self::Minute => Moment::of_seconds(number.saturating_mul(60)),
-            Self::Hour => Moment::of_seconds(number.saturating_mul(3600)),
+            Self::Second => Moment::from_seconds(number),
+            Self::Minute => Moment::from_seconds(number.saturating_mul(60)),
+            Self::Hour => Moment::from_seconds(number.saturating_mul(3600)),
             Self::Day => of_days(number),
             Self::Week => of_days(number.saturating_mul(7).saturating_sub(3)),
             Self::Month => of_months(number),
@@ -192,12 +194,12 @@ impl TimeUnit {
 }
 
 impl TimeField {
-    fn of(self, moment: Moment) -> i64 {
-        let Civil { year, month, day } = moment.civil();
+    fn extract(self, moment: Moment) -> i64 {
+        let CivilDate { year, month, day } = moment.civil();
         let (month, day) = (i64::from(month), i64::from(day));
         let seconds = i64::from(moment.seconds.unwrap_or(0));
         let day_of_year = |days: i64, year: i64| {
-            let first = Civil { year, month: 1, day: 1 }.days();
+            let first = CivilDate { year, month: 1, day: 1 }.days();
             first.map_or(0, |first| days - first + 1)
         };
         match self {
@@ -207,7 +209,7 @@ impl TimeField {
             // A week belongs to the year that has its Thursday.
             Self::Week => {
                 let thursday = moment.days + 4 - moment.weekday();
-                (day_of_year(thursday, Civil::of(thursday).year) + 6) / 7
+                (day_of_year(thursday, CivilDate::from_days(thursday).year) + 6) / 7
             }
             Self::Day => day,
             Self::DayOfYear => day_of_year(moment.days, year),
@@ -236,7 +238,7 @@ impl TimeField {
 }
 
 /// Formats a timestamp as in SQL, with a space before the time.
-fn written(moment: Moment) -> String {
+fn format_timestamp(moment: Moment) -> String {
     moment.to_string().replace('T', " ")
 }
 
@@ -265,7 +267,7 @@ mod tests {
             (Year, "1969-11-05", "1969-01-01"),
         ] {
             let part = TimePart::Unit(unit);
-            let name = part.name(part.of(moment(text)) as f64);
+            let name = part.format_value(part.extract(moment(text)) as f64);
             assert_eq!(name.as_deref(), Some(expected), "{unit:?} of {text}");
         }
         use TimeField::{DayOfWeek, DayOfYear, Weekday};
@@ -283,7 +285,7 @@ mod tests {
             (TimeField::Second, "2024-03-03 08:05:30", 30),
             (TimeField::Hour, "2024-03-03", 0),
         ] {
-            let number = TimePart::Field(field).of(moment(text));
+            let number = TimePart::Field(field).extract(moment(text));
             assert_eq!(number, expected, "{field:?} of {text}");
             let (low, high) = field.range();
             assert!((low..=high).contains(&number));
@@ -295,7 +297,7 @@ mod tests {
         use TimeUnit::{Day, Hour, Minute, Month, Quarter, Second, Week, Year};
         for unit in [Second, Minute, Hour, Day, Week, Month, Quarter, Year] {
             for number in [f64::MIN, -1e18, 1e18, f64::MAX, f64::NAN] {
-                assert!(TimePart::Unit(unit).name(number).is_some());
+                assert!(TimePart::Unit(unit).format_value(number).is_some());
             }
         }
     }

@@ -7,7 +7,7 @@
 use tributary_analyses::{PublishedSum, Sensitivity, Shape};
 use tributary_dp::{Encoding, JobPrivacy, Mechanism, Part, ReleaseParameters, SecretRng};
 
-use super::outline::{Derived, Outline};
+use super::outline::{PlanInputs, PlanResult};
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::{OperationPlan, Plan, PlanError};
@@ -25,8 +25,8 @@ const LIMB_BITS: u32 = 19;
 const FIXED_POINT_ONE: f64 = (1_u64 << 60) as f64;
 
 /// Plans the rounds. Each may be charged once: see [`Job::spare_attempts`](crate::Job::spare_attempts).
-pub(super) fn plan(job: &Outline<'_>, query: &QuerySpec, shape: Shape) -> Derived {
-    let parameters = job.wide(shape.length, 1.0, query.noise_multiplier);
+pub(super) fn plan(job: &PlanInputs<'_>, query: &QuerySpec, shape: Shape) -> PlanResult {
+    let parameters = job.wide_parameters(shape.length, 1.0, query.noise_multiplier);
     if !query.is_exact_analysis() {
         // All of an agency's units may add 1 to the same value.
         let room = Some(job.max_records as f64);

@@ -2,32 +2,32 @@
 
 use tributary_dp::ReleaseParameters;
 
-use super::fairness::{holdout, keep};
-use super::outline::{Derived, Outline};
-use super::{Kind, Reach, Round};
-use crate::fairness::{FURTHER_NOISE, MAIN, Scores};
+use super::fairness::{holdout, store_sum};
+use super::outline::{PlanInputs, PlanResult};
+use super::{OperationKind, Round, StateAccess};
+use crate::fairness::{ATTRIBUTION_NOISE_FACTOR, PRIMARY_WEIGHT, Scores};
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::{OperationPlan, Plan};
 
 pub(super) struct Attribution;
 
-impl Kind for Attribution {
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
-        let asked = job.spec.fairness.as_ref().filter(|fairness| fairness.attribution)?;
-        let noise = asked.noise_multiplier * FURTHER_NOISE;
+impl OperationKind for Attribution {
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
+        let settings = job.spec.fairness.as_ref().filter(|fairness| fairness.attribution)?;
+        let noise = settings.noise_multiplier * ATTRIBUTION_NOISE_FACTOR;
         let dimension = Scores::coordinates(job.thresholds.n);
         let attempts = u32::from(job.max_attempts);
-        let own = ReleaseParameters { apart: true, ..job.wide(dimension, 1.0, noise) };
-        let plan = job.measuring(Operation::Attribution, own, attempts, MAIN);
+        let own = ReleaseParameters { apart: true, ..job.wide_parameters(dimension, 1.0, noise) };
+        let plan = job.plan_measurement(Operation::Attribution, own, attempts, PRIMARY_WEIGHT);
         Some(plan.map(|plan| OperationPlan { holdout: holdout(job), ..plan }))
     }
 
-    fn reach(&self, _: &Plan) -> Reach {
-        Reach::Outline
+    fn state_access(&self, _: &Plan) -> StateAccess {
+        StateAccess::Outline
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
-        keep(round, next);
+        store_sum(round, next);
     }
 }

@@ -1,28 +1,33 @@
 //! The direction operation: how the gap between two groups depends on the training data.
 
-use super::fairness::keep;
-use super::outline::{Derived, Outline};
-use super::{Kind, Reach, Round};
-use crate::fairness::{Direction as Sum, FURTHER_NOISE, MAIN};
+use super::fairness::store_sum;
+use super::outline::{PlanInputs, PlanResult};
+use super::{OperationKind, Round, StateAccess};
+use crate::fairness::{ATTRIBUTION_NOISE_FACTOR, Direction as Sum, PRIMARY_WEIGHT};
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::Plan;
 
 pub(super) struct Direction;
 
-impl Kind for Direction {
+impl OperationKind for Direction {
     /// All units take part, including held-out ones.
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
-        let noise = job.spec.fairness.as_ref()?.noise_multiplier * FURTHER_NOISE;
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
+        let noise = job.spec.fairness.as_ref()?.noise_multiplier * ATTRIBUTION_NOISE_FACTOR;
         let (dimension, attempts) = (Sum::coordinates(job.spec)?, u32::from(job.max_attempts));
-        Some(job.measuring(Operation::Direction, job.wide(dimension, 1.0, noise), attempts, MAIN))
+        Some(job.plan_measurement(
+            Operation::Direction,
+            job.wide_parameters(dimension, 1.0, noise),
+            attempts,
+            PRIMARY_WEIGHT,
+        ))
     }
 
-    fn reach(&self, _: &Plan) -> Reach {
-        Reach::Outline
+    fn state_access(&self, _: &Plan) -> StateAccess {
+        StateAccess::Outline
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
-        keep(round, next);
+        store_sum(round, next);
     }
 }

@@ -1,52 +1,53 @@
 //! The fairness operation, which counts held-out records by group, label and prediction. Its verdict determines whether
 //! the direction and attribution rounds follow.
 
-use super::outline::{Derived, Outline};
-use super::{Kind, Operation, Reach, Round};
+use super::outline::{PlanInputs, PlanResult};
+use super::{Operation, OperationKind, Round, StateAccess};
 use crate::fairness::{Cells, Gate};
 use crate::model::state::{ModelState, StateError};
 use crate::plan::{OperationPlan, Plan};
-use crate::release::schedule::CHECKS;
+use crate::release::schedule::FAIRNESS_OPERATIONS;
 use crate::spec::JobSpec;
 
 pub(super) struct Fairness;
 
-impl Kind for Fairness {
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
-        let asked = job.spec.fairness.as_ref()?;
-        let (cells, attempts) = (Cells::of(job.spec), u32::from(job.max_attempts));
-        let wide = job.wide(cells.coordinates(), cells.norm(), asked.noise_multiplier);
+impl OperationKind for Fairness {
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
+        let settings = job.spec.fairness.as_ref()?;
+        let (cells, attempts) = (Cells::from_spec(job.spec), u32::from(job.max_attempts));
+        let wide =
+            job.wide_parameters(cells.coordinates(), cells.norm(), settings.noise_multiplier);
         let holdout = holdout(job);
-        let plan = job.measuring(Operation::Fairness, wide, attempts, holdout);
+        let plan = job.plan_measurement(Operation::Fairness, wide, attempts, holdout);
         Some(plan.map(|plan| OperationPlan { holdout, ..plan }))
     }
 
-    fn reach(&self, _: &Plan) -> Reach {
-        Reach::Outline
+    fn state_access(&self, _: &Plan) -> StateAccess {
+        StateAccess::Outline
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
-        keep(round, next);
+        store_sum(round, next);
     }
 }
 
 /// Share of the units that is held out.
-pub(super) fn holdout(job: &Outline<'_>) -> f64 {
+pub(super) fn holdout(job: &PlanInputs<'_>) -> f64 {
     job.spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout)
 }
 
 /// Stores the sum in the state and leaves the model unchanged. The sum determines whether and how the job continues.
-pub(super) fn keep(round: &Round<'_>, next: &mut ModelState) {
+pub(super) fn store_sum(round: &Round<'_>, next: &mut ModelState) {
     next.completed += 1;
     next.kept_sums.get_or_insert_default().push(round.sum.to_vec());
 }
 
 /// Builds the job's fairness gate, if it has one.
 pub(crate) fn gate(spec: &JobSpec, planned: &[OperationPlan], n: u16) -> Option<Gate> {
-    let asked = spec.fairness.as_ref()?;
+    let settings = spec.fairness.as_ref()?;
     let round = planned.iter().find(|planned| planned.operation == Operation::Fairness)?;
     Some(Gate {
-        spec: asked.clone(),
+        spec: settings.clone(),
         groups: spec.data.groups.clone(),
         scale: round.scale(),
         sigma: round.noise_in_units(usize::from(n)),
@@ -59,7 +60,7 @@ impl Plan {
     /// Returns the plan of the fairness round, if the job has one.
     #[must_use]
     pub fn fairness(&self) -> Option<&OperationPlan> {
-        self.of(Operation::Fairness)
+        self.for_operation(Operation::Fairness)
     }
 
     /// Whether the sum of the fairness round ends the job before its last round: the model has passed, or no two groups are
@@ -90,9 +91,9 @@ impl Plan {
             (None, Some(_)) => return refuse("fairness sums, in a job without any"),
             (Some(_), None) => return refuse("no fairness sums, in a job that has them"),
         };
-        let lengths = self.check_lengths().into_iter();
+        let lengths = self.stored_sum_lengths().into_iter();
         let fits = sums.iter().zip(lengths).all(|(sum, length)| sum.len() == length);
-        if sums.len() != self.schedule.checks_in(state.completed) as usize || !fits {
+        if sums.len() != self.schedule.fairness_rounds_in(state.completed) as usize || !fits {
             return refuse("fairness sums that do not match its rounds");
         }
         match sums.as_slice() {
@@ -104,11 +105,11 @@ impl Plan {
     }
 
     /// Returns the lengths of the fairness or analysis sums that a state stores, in order.
-    pub(crate) fn check_lengths(&self) -> Vec<usize> {
+    pub(crate) fn stored_sum_lengths(&self) -> Vec<usize> {
         if self.is_analysis {
             return vec![self.main.vector_len as usize; self.rounds as usize];
         }
-        let planned = CHECKS.into_iter().filter_map(|kind| self.of(kind));
+        let planned = FAIRNESS_OPERATIONS.into_iter().filter_map(|kind| self.for_operation(kind));
         planned.map(|planned| planned.vector_len as usize).collect()
     }
 
@@ -124,7 +125,7 @@ impl Plan {
 
     /// Converts a sum to real units. The noise assumes the full roster, which is an upper bound.
     fn in_units(&self, kind: Operation, sum: &[i64]) -> Option<(Vec<f64>, f64)> {
-        let planned = self.of(kind)?;
+        let planned = self.for_operation(kind)?;
         let values = sum.iter().map(|value| *value as f64 / planned.scale()).collect();
         Some((values, planned.noise_in_units(usize::from(self.thresholds.n))))
     }

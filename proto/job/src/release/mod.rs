@@ -6,38 +6,38 @@ mod attribution;
 mod direction;
 mod evaluation;
 mod fairness;
+mod headroom;
 mod outline;
 mod query;
-mod room;
 pub(crate) mod schedule;
 mod statistics;
 pub(crate) mod training;
 
 pub(crate) use evaluation::rules;
-pub use evaluation::{Choice, EvaluationPoint};
+pub use evaluation::{EvaluationPoint, ModelSelection};
 pub(crate) use fairness::gate;
-pub(crate) use outline::{Outline, Releases};
+pub(crate) use outline::{PlanInputs, Releases};
 
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
-use outline::Derived;
+use outline::PlanResult;
 
 /// The behaviour of an operation.
-trait Kind {
+trait OperationKind {
     /// Plans the vector length, sensitivity, noise and number of releases; `None` if the job lacks this operation.
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived>;
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult>;
 
     /// Applies a round's sum to `next`, which starts as a copy of the previous state.
     fn apply(&self, round: &Round<'_>, next: &mut ModelState);
 
-    /// How much of the state [`Kind::apply`] needs.
-    fn reach(&self, plan: &Plan) -> Reach;
+    /// How much of the state [`OperationKind::apply`] needs.
+    fn state_access(&self, plan: &Plan) -> StateAccess;
 }
 
 /// How a round accesses the state's model-sized vectors.
-pub(crate) enum Reach {
+pub(crate) enum StateAccess {
     /// No access, except that an evaluation may keep the parameters as the best.
     Outline,
     /// Moves each coordinate by its own sum: [`training::step`].
@@ -62,7 +62,7 @@ pub(crate) struct Round<'a> {
 
 impl Operation {
     /// Dispatches to the operation's implementation. No other place in this crate does so.
-    fn kind(self) -> &'static dyn Kind {
+    fn kind(self) -> &'static dyn OperationKind {
         match self {
             Self::Training => &training::Training,
             Self::Statistics => &statistics::Statistics,
@@ -75,8 +75,8 @@ impl Operation {
     }
 
     /// How much of the state a round of this kind needs.
-    pub(crate) fn reach(self, plan: &Plan) -> Reach {
-        self.kind().reach(plan)
+    pub(crate) fn state_access(self, plan: &Plan) -> StateAccess {
+        self.kind().state_access(plan)
     }
 
     /// The state after a round of this kind.
@@ -92,7 +92,7 @@ impl OperationPlan {
     /// loaded.
     #[must_use]
     pub fn may_have_remarks(&self) -> bool {
-        self.operation == Operation::Statistics || !self.has_room()
+        self.operation == Operation::Statistics || !self.has_headroom()
     }
 }
 

@@ -2,25 +2,25 @@
 //! multiplier, which determine the mechanism.
 
 use tributary_dp::{
-    Encoding, JobPrivacy, Mechanism, Part, Planned, Release, ReleaseParameters, Unit,
+    Encoding, JobPrivacy, Mechanism, Part, Release, ReleaseParameters, ReleaseSeries, Unit,
 };
 use tributary_secagg::Thresholds;
 
 use super::evaluation::counts_once;
-use crate::family::trees::Growth;
+use crate::family::trees::ForestGrower;
 use crate::model::personal::Personal;
 use crate::operation::Operation;
 use crate::plan::{FLOAT_ERROR, OperationPlan, PlanError};
 use crate::release::schedule::Schedule;
 use crate::spec::JobSpec;
-use crate::version::{Version, has_parts};
+use crate::version::{Version, has_holdout_split};
 
 /// Maximum records for which a plain sum stays within [`FLOAT_ERROR`]. On larger tables, statistics and evaluations
 /// sample about this many, which suffices for means and rates and costs less privacy.
-const MEASURED_RECORDS: u64 = 1 << 20;
+const MAX_MEASURED_RECORDS: u64 = 1 << 20;
 
 /// The inputs from which a job's operations are planned.
-pub(crate) struct Outline<'a> {
+pub(crate) struct PlanInputs<'a> {
     pub(crate) spec: &'a JobSpec,
     pub(crate) version: Version,
     pub(crate) thresholds: Thresholds,
@@ -36,19 +36,19 @@ pub(crate) struct Outline<'a> {
     /// Number of shared parameters.
     pub(crate) parameters: usize,
     /// How the model grows, if it is made of trees.
-    pub(crate) growth: Option<&'a Growth>,
+    pub(crate) growth: Option<&'a ForestGrower>,
     /// The split into shared and personalised tensors; absent if all are shared.
     pub(crate) personal: Option<&'a Personal>,
     /// The constant that a sum of training is divided by.
     pub(crate) batch: f64,
     /// Mean number of records that an agency samples in a training round.
-    pub(crate) drawn: f64,
+    pub(crate) sampled_records: f64,
     /// The seed of the rotations in compact encoding.
     pub(crate) rotation_key: [u8; 32],
 }
 
 /// The plan of one kind of round, or why there is none.
-pub(super) type Derived = Result<OperationPlan, PlanError>;
+pub(super) type PlanResult = Result<OperationPlan, PlanError>;
 
 /// Every release of a job.
 pub(crate) struct Releases {
@@ -59,9 +59,9 @@ pub(crate) struct Releases {
     pub(crate) privacy: Option<JobPrivacy>,
 }
 
-impl Outline<'_> {
+impl PlanInputs<'_> {
     /// Returns release parameters with wide (non-compact) encoding and no sampling.
-    pub(super) fn wide(
+    pub(super) fn wide_parameters(
         &self,
         dimension: usize,
         clip_norm: f64,
@@ -69,7 +69,7 @@ impl Outline<'_> {
     ) -> ReleaseParameters {
         // Clamp and lanes are sized for this many units: measurements sample no more, and gradients rarely accumulate
         // in one coordinate.
-        let units = if self.is_large() { MEASURED_RECORDS } else { self.max_records };
+        let units = if self.is_large() { MAX_MEASURED_RECORDS } else { self.max_records };
         ReleaseParameters {
             clip_norm,
             dimension,
@@ -100,25 +100,25 @@ impl Outline<'_> {
 
     /// Plans a measurement operation, sampling large tables. `share` bounds a coordinate's expected total as a fraction
     /// of the record count: the holdout fraction, or a per-record weight below 1.
-    pub(super) fn measuring(
+    pub(super) fn plan_measurement(
         &self,
         kind: Operation,
         wide: ReleaseParameters,
         attempts: u32,
         share: f64,
-    ) -> Derived {
+    ) -> PlanResult {
         // An agency that is one unit cannot be sampled by its records.
         let rate = match self.spec.unit() {
             Unit::Record | Unit::Person if self.is_large() => {
-                MEASURED_RECORDS as f64 / self.max_records as f64
+                MAX_MEASURED_RECORDS as f64 / self.max_records as f64
             }
             _ => 1.0,
         };
-        let room = Some(self.most_in_a_value(wide.clip_norm, rate * share));
+        let room = Some(self.max_coordinate_total(wide.clip_norm, rate * share));
         let parameters = ReleaseParameters {
             // Without noise a sample gains nothing.
             sampling_rate: if self.spec.privacy.mode.is_private() { rate } else { 1.0 },
-            room: room.filter(|_| self.version.makes_room()),
+            room: room.filter(|_| self.version.has_headroom()),
             ..wide
         };
         Ok(OperationPlan { room, ..self.plan(kind, &parameters, attempts)? })
@@ -126,7 +126,7 @@ impl Outline<'_> {
 
     /// Whether measurements sample the table. Text datasets are never treated as large.
     fn is_large(&self) -> bool {
-        self.spec.data.text.is_none() && self.max_records > MEASURED_RECORDS
+        self.spec.data.text.is_none() && self.max_records > MAX_MEASURED_RECORDS
     }
 
     /// Derives the plans of all of the job's operations.
@@ -146,7 +146,7 @@ impl Outline<'_> {
 
     /// Returns the smallest noise multiplier with which `attempts` releases meet the job's target epsilon, counting all
     /// attempts of the other operations too.
-    pub(super) fn calibrated(
+    pub(super) fn calibrate_noise(
         &self,
         kind: Operation,
         parameters: &ReleaseParameters,
@@ -168,14 +168,14 @@ impl Outline<'_> {
     }
 
     /// Returns an operation's input to the accountant; `None` without noise.
-    fn planned(&self, plan: &OperationPlan) -> Option<Planned> {
+    fn planned(&self, plan: &OperationPlan) -> Option<ReleaseSeries> {
         let (kind, part) = (plan.operation.name().to_owned(), self.part(plan.operation));
-        Some(Planned { kind, release: plan.release()?.clone(), count: plan.attempts, part })
+        Some(ReleaseSeries { kind, release: plan.release()?.clone(), count: plan.attempts, part })
     }
 
-    /// Returns the units that are charged for an operation: see [`Version::prices_parts_apart`].
+    /// Returns the units that are charged for an operation: see [`Version::composes_in_parallel`].
     fn part(&self, kind: Operation) -> Part {
-        let apart = self.version.prices_parts_apart() && has_parts(self.spec);
+        let apart = self.version.composes_in_parallel() && has_holdout_split(self.spec);
         if apart { kind.part() } else { Part::All }
     }
 
@@ -186,17 +186,17 @@ impl Outline<'_> {
         operation: Operation,
         p: &ReleaseParameters,
         attempts: u32,
-    ) -> Derived {
+    ) -> PlanResult {
         let (mechanism, unit) = if self.spec.privacy.mode.is_private() {
             (Mechanism::Private(Release::derive(p)?), self.spec.unit())
         } else {
             // An agency that trains between rounds is one unit.
-            let alone = operation.trains() && self.spec.training.local.is_some();
+            let alone = operation.is_training() && self.spec.training.local.is_some();
             let (unit, units) =
                 if alone { (Unit::Silo, 1) } else { (self.spec.unit(), self.max_records) };
             // A variance is a small difference of large sums, and a count must not meet the clamp.
             // Neither must the histograms of greedy trees, in which all records may add up.
-            let counts = self.growth.is_some_and(Growth::is_greedy);
+            let counts = self.growth.is_some_and(ForestGrower::is_greedy);
             let finest = (counts || !is_main(operation)) && self.version.scales_by_noise();
             let (drawn, shape) = ((p.sampling_rate, p.clip_norm), (p.dimension, p.cohort));
             (Mechanism::Plain(Encoding::plain(drawn, shape, units, finest)?), unit)
@@ -211,7 +211,7 @@ impl Outline<'_> {
             max_records: self.max_records,
             unit,
             holdout: 0.0,
-            counts_once: operation.measures() && counts_once(self),
+            counts_once: operation.is_evaluation() && counts_once(self),
             local: None,
             local_steps: None,
             personal: None,
@@ -225,5 +225,5 @@ impl Outline<'_> {
 
 /// Whether this can be a job's main operation. All others are measurements.
 fn is_main(kind: Operation) -> bool {
-    kind.trains() || kind.answers()
+    kind.is_training() || kind.is_query()
 }

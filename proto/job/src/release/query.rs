@@ -1,16 +1,16 @@
 //! The query operation: integer sums over the agencies' tables, from which the answer is computed.
 
-use super::outline::{Derived, Outline};
-use super::{Kind, Reach, Round};
+use super::outline::{PlanInputs, PlanResult};
+use super::{OperationKind, Round, StateAccess};
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::Plan;
 
 pub(super) struct Query;
 
-impl Kind for Query {
+impl OperationKind for Query {
     /// A SQL query has one round, and each attempt is a separate release.
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let query = job.spec.query.as_ref()?;
         if let Some(shape) = job.spec.analysis_shape() {
             return Some(super::analysis::plan(job, query, shape));
@@ -20,8 +20,8 @@ impl Kind for Query {
         Some(job.plan(Operation::Query, &parameters, u32::from(job.max_attempts)))
     }
 
-    fn reach(&self, _: &Plan) -> Reach {
-        Reach::Outline
+    fn state_access(&self, _: &Plan) -> StateAccess {
+        StateAccess::Outline
     }
 
     /// The round's certificate covers the sum. An analysis keeps its sums in the state, because later rounds depend on them.

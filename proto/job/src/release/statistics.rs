@@ -4,8 +4,8 @@
 use tributary_dp::Unit;
 use tributary_secagg::Lanes;
 
-use super::outline::{Derived, Outline};
-use super::{Kind, Operation, Reach, Round};
+use super::outline::{PlanInputs, PlanResult};
+use super::{Operation, OperationKind, Round, StateAccess};
 use crate::model::state::{ModelState, Normalisation};
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
@@ -13,23 +13,23 @@ use crate::spec::JobSpec;
 /// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 of their width. A uniform
 /// distribution has 0.29, and a normal one with bounds at four standard deviations 0.125. If the noise floor is below
 /// this, an unmeasurable variance is due to the bounds.
-const IN_FITTING_BOUNDS: f64 = 0.04;
+const MIN_TYPICAL_VARIANCE: f64 = 0.04;
 
 pub(super) struct Statistics;
 
-impl Kind for Statistics {
+impl OperationKind for Statistics {
     /// A record contributes (present, u, u^2) per feature with |u| <= 1; a person or an agency is clipped to, or
     /// averages to, the same norm.
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let moments = job.spec.data.numeric_count() * 3;
-        let counts = job.growth.map(|growth| growth.counts());
+        let counts = job.growth.map(|growth| growth.statistics_shape());
         let (dimension, norm) = counts.unwrap_or((moments, moments as f64));
         let noise = job.spec.privacy.statistics_noise_multiplier;
-        let wide = job.wide(dimension, norm.sqrt(), noise);
+        let wide = job.wide_parameters(dimension, norm.sqrt(), noise);
         // These statistics become part of a tree model, so held-out records are excluded.
         let holdout = job.growth.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
         job.schedule.statistics.then(|| {
-            let plan = job.measuring(
+            let plan = job.plan_measurement(
                 Operation::Statistics,
                 job.adapt_to_cohort(wide),
                 job.max_attempts.into(),
@@ -39,8 +39,8 @@ impl Kind for Statistics {
         })
     }
 
-    fn reach(&self, plan: &Plan) -> Reach {
-        if plan.growth.is_some() { Reach::Whole } else { Reach::Outline }
+    fn state_access(&self, plan: &Plan) -> StateAccess {
+        if plan.growth.is_some() { StateAccess::Whole } else { StateAccess::Outline }
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
@@ -49,20 +49,24 @@ impl Kind for Statistics {
             let counts: Vec<f64> =
                 round.sum.iter().map(|v| *v as f64 / operation.scale()).collect();
             let noise = operation.noise_in_units(round.survivors);
-            let moments = growth.learn(&mut next.parameters, &counts, noise);
-            let known = operation.noise_of(round.survivors);
+            let moments = growth.apply_statistics(&mut next.parameters, &counts, noise);
+            let known = operation.statistics_noise(round.survivors);
             next.normalisation = Normalisation::from_sums(moments, known);
             next.completed += 1;
             return;
         }
-        next.apply_statistics(round.sum, operation.scale(), operation.noise_of(round.survivors));
+        next.apply_statistics(
+            round.sum,
+            operation.scale(),
+            operation.statistics_noise(round.survivors),
+        );
     }
 }
 
 impl OperationPlan {
     /// Returns warnings about standardised columns whose variance is not measurable, because of noise or of bounds that
     /// are too wide. Empty for rounds that standardise nothing.
-    pub(crate) fn hidden_spreads(
+    pub(crate) fn variance_warnings(
         &self,
         spec: &JobSpec,
         sum: &Lanes,
@@ -73,14 +77,16 @@ impl OperationPlan {
         }
         let values = self.from_lanes(sum);
         let values: Vec<f64> = values.iter().map(|v| *v as f64 / self.scale()).collect();
-        let hidden = Normalisation::hidden(&values, self.noise_of(survivors));
+        let hidden = Normalisation::features_below_noise(&values, self.statistics_noise(survivors));
         // The label follows the features and gets its own warning.
         let (all, own) = (spec.data.numeric_count(), spec.data.label.standardised().count());
         let features = all.saturating_sub(own);
         let columns: Vec<&str> = spec.data.standardised().take(features).collect();
         let names = |by_noise: bool| {
-            let those = hidden.iter().filter(|(_, least)| (*least > IN_FITTING_BOUNDS) == by_noise);
-            let names: Vec<&str> = those.filter_map(|(at, _)| columns.get(*at).copied()).collect();
+            let affected =
+                hidden.iter().filter(|(_, floor)| (*floor > MIN_TYPICAL_VARIANCE) == by_noise);
+            let names: Vec<&str> =
+                affected.filter_map(|(at, _)| columns.get(*at).copied()).collect();
             Some(names.join(", ")).filter(|names| !names.is_empty())
         };
         let units = match self.unit {
@@ -121,22 +127,23 @@ mod tests {
     use crate::version::Version;
 
     /// The warnings for five agencies with `records` records each, half at `u` and half at `-u`.
-    fn said(records: u64, u: f64) -> Vec<String> {
+    fn warnings(records: u64, u: f64) -> Vec<String> {
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let plan = Plan::derive(&spec, &[records; 5], Version::WITH_ROOM, false, [0; 32]).unwrap();
-        let operation = plan.of(Operation::Statistics).unwrap();
+        let plan =
+            Plan::derive(&spec, &[records; 5], Version::WITH_HEADROOM, false, [0; 32]).unwrap();
+        let operation = plan.for_operation(Operation::Statistics).unwrap();
         let all = 5.0 * records as f64;
         let sum = [all, 0.0, all * u * u].map(|value| (value * operation.scale()) as i64);
-        operation.hidden_spreads(&spec, &operation.to_lanes(&sum), 5)
+        operation.variance_warnings(&spec, &operation.to_lanes(&sum), 5)
     }
 
     #[test]
     fn noise_is_named_where_it_hides_a_spread_and_bounds_where_they_do() {
-        let noisy = said(100, 0.3).join(" ");
+        let noisy = warnings(100, 0.3).join(" ");
         assert!(noisy.starts_with("noise hides how far the values of x spread"), "{noisy}");
         assert!(noisy.contains("more records") && !noisy.contains("close together"), "{noisy}");
-        assert!(said(100_000, 0.3).is_empty());
-        let narrow = said(100_000, 0.001).join(" ");
+        assert!(warnings(100_000, 0.3).is_empty());
+        let narrow = warnings(100_000, 0.001).join(" ");
         assert!(narrow.starts_with("the values of x lie so close together"), "{narrow}");
     }
 }

@@ -23,7 +23,7 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
             plan.privacy.unwrap()
         };
         assert_eq!(Version::known_for(&spec, &declared, false, 12), Version::TWELVE);
-        assert_eq!(Version::known_for(&spec, &declared, false, 11), Version::BY_LOSSES);
+        assert_eq!(Version::known_for(&spec, &declared, false, 11), Version::WITH_LOSS_ACCOUNTANT);
         let z = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
         let before = z(&planned(10));
         [11, 12].map(planned).map(|job| (job.clone(), z(&job) / before))
@@ -46,7 +46,10 @@ fn a_record_pays_for_its_own_part_alone() {
     for [_, (job, ratio)] in noise_by_version() {
         assert!((0.8..0.87).contains(&ratio), "{ratio}");
         for planned in job.releases() {
-            assert_eq!(Some(planned.part), Operation::named(&planned.kind).map(Operation::part));
+            assert_eq!(
+                Some(planned.part),
+                Operation::from_name(&planned.kind).map(Operation::part)
+            );
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The training operation: a sum of clipped gradients or of local model updates.
 
-use tributary_dp::{ReleaseParameters, Unit, sampled_at_most};
+use tributary_dp::{ReleaseParameters, Unit, sample_size_bound};
 
-use super::outline::{Derived, Outline};
-use super::{Kind, Reach, Round};
+use super::outline::{PlanInputs, PlanResult};
+use super::{OperationKind, Round, StateAccess};
 use crate::family::trees::Step;
 use crate::model::scaffold;
 use crate::model::state::ModelState;
@@ -12,16 +12,16 @@ use crate::plan::{OperationPlan, Plan};
 
 pub(super) struct Training;
 
-impl Kind for Training {
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
+impl OperationKind for Training {
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         (job.schedule.queries == 0).then(|| plan(job))
     }
 
-    fn reach(&self, plan: &Plan) -> Reach {
+    fn state_access(&self, plan: &Plan) -> StateAccess {
         if plan.growth.is_some() || plan.calibration.is_some() {
-            Reach::Whole
+            StateAccess::Whole
         } else {
-            Reach::Coordinates
+            StateAccess::Coordinates
         }
     }
 
@@ -47,21 +47,22 @@ impl Kind for Training {
                 noise: operation.noise_in_units(survivors),
                 rounding: 0.5 * (survivors as f64).sqrt() / scale,
             };
-            growth.add(&mut next.parameters, &sums, &step);
+            growth.add_trees(&mut next.parameters, &sums, &step);
             next.completed += 1;
             return;
         }
-        step(round, turned(round, sum.iter().copied()).as_deref(), next);
+        step(round, unrotate(round, sum.iter().copied()).as_deref(), next);
         adapt_clip(round, next);
     }
 }
 
 /// Plans training with the given noise multiplier, or one calibrated to the target epsilon.
-fn plan(job: &Outline<'_>) -> Derived {
+fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let (privacy, training) = (&job.spec.privacy, &job.spec.training);
     let summed = job.growth.map_or(job.parameters, |growth| growth.sum_len());
     let dimension = summed + usize::from(privacy.adaptive_clip.is_some());
-    let wide = job.wide(dimension, privacy.clip_norm, privacy.noise_multiplier.unwrap_or(1.0));
+    let wide =
+        job.wide_parameters(dimension, privacy.clip_norm, privacy.noise_multiplier.unwrap_or(1.0));
     let wide = job.adapt_to_cohort(wide);
     let mut parameters = ReleaseParameters {
         sampling_rate: privacy.sampling_rate,
@@ -70,7 +71,7 @@ fn plan(job: &Outline<'_>) -> Derived {
         // In a calibration round all sampled records may add the clip norm to one coordinate.
         room: (training.calibration_rounds > 0).then(|| {
             let records = job.max_records as f64;
-            privacy.clip_norm * sampled_at_most(privacy.sampling_rate * records).min(records)
+            privacy.clip_norm * sample_size_bound(privacy.sampling_rate * records).min(records)
         }),
         // Compact lanes are sized for a sample of the whole table.
         max_units_per_node: match (privacy.compact, job.spec.unit()) {
@@ -82,13 +83,15 @@ fn plan(job: &Outline<'_>) -> Derived {
     let spare = job.spec.secure_aggregation.spare_attempts;
     let attempts = training.rounds + if job.reserves_spare_attempts { spare } else { 0 };
     if privacy.mode.is_private() && privacy.noise_multiplier.is_none() {
-        parameters.noise_multiplier = job.calibrated(Operation::Training, &parameters, attempts)?;
+        parameters.noise_multiplier =
+            job.calibrate_noise(Operation::Training, &parameters, attempts)?;
     }
     let controlled = training.local.filter(|local| local.scaffold);
     Ok(OperationPlan {
         holdout: job.spec.evaluation.map_or(0.0, |e| e.holdout),
         local: training.local,
-        local_steps: controlled.map(|local| scaffold::steps(&local, job.drawn)),
+        local_steps: controlled
+            .map(|local| scaffold::local_step_count(&local, job.sampled_records)),
         personal: job.personal.cloned(),
         rotation_key: privacy.compact.map(|_| job.rotation_key),
         ..job.plan(Operation::Training, &parameters, attempts)?
@@ -104,30 +107,30 @@ pub(crate) fn skip(plan: &Plan, state: &mut ModelState) {
 }
 
 /// Inverts the rotation of compact encoding, if any. This needs the whole sum and cannot be chunked.
-pub(crate) fn turned(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Option<Vec<f64>> {
+pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Option<Vec<f64>> {
     let rotation = round.operation.rotation(round.state.completed)?;
-    let mut turned = Vec::with_capacity(round.operation.vector_len as usize);
-    turned.extend(sum.map(|v| v as f64));
-    rotation.inverse(&mut turned);
-    Some(turned)
+    let mut unrotated = Vec::with_capacity(round.operation.vector_len as usize);
+    unrotated.extend(sum.map(|v| v as f64));
+    rotation.inverse(&mut unrotated);
+    Some(unrotated)
 }
 
 /// Updates the vectors of `next` and counts the round. They may be a chunk of the model if the round's sum and
 /// `unrotated` start at the same offset.
-pub(crate) fn step(round: &Round<'_>, turned: Option<&[f64]>, next: &mut ModelState) {
+pub(crate) fn step(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) {
     let Round { plan, spec, operation, state, sum, survivors } = *round;
     let number = plan.schedule.trained_in(state.completed);
     let scale = operation.scale_at(state);
     let exact = || sum.iter().map(|v| *v as f64);
-    if let Some(turned) = turned {
-        next.apply_training(&spec.training, number, turned.iter().copied(), scale, plan.batch);
+    if let Some(unrotated) = unrotated {
+        next.apply_training(&spec.training, number, unrotated.iter().copied(), scale, plan.batch);
     } else {
         next.apply_training(&spec.training, number, exact(), scale, plan.batch);
     }
     let distance = operation.local_distance(number);
     if let (Some(distance), Some(control)) = (distance, &mut next.control) {
         let divisor = scale * distance * plan.batch;
-        scaffold::step(control, exact(), divisor, survivors as f64 / plan.batch);
+        scaffold::update_control(control, exact(), divisor, survivors as f64 / plan.batch);
     }
 }
 

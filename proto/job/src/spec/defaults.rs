@@ -5,18 +5,18 @@
 
 use toml::de::DeTable;
 
-use super::settle::{CLIP_NORM, OpenSettings, SAMPLING_RATE, STAND_IN_RECORDS, UsualSettings};
+use super::settle::{CLIP_NORM, DefaultSettings, OpenSettings, PLACEHOLDER_RECORDS, SAMPLING_RATE};
 use super::{JobSpec, ModelSpec, SecureAggregationSpec};
 
 /// Placeholder delta for mode `none`, which does not use it.
 const DELTA: f64 = 1e-6;
 
 /// The keys that a job file sets explicitly.
-pub(super) struct Given<'a>(DeTable<'a>);
+pub(super) struct ExplicitKeys<'a>(DeTable<'a>);
 
-impl<'a> Given<'a> {
+impl<'a> ExplicitKeys<'a> {
     /// Collects the keys; empty if the text is not valid TOML.
-    pub(super) fn of(text: &'a str) -> Self {
+    pub(super) fn parse(text: &'a str) -> Self {
         Self(DeTable::parse(text).map(|file| file.into_inner()).unwrap_or_default())
     }
 
@@ -26,12 +26,12 @@ impl<'a> Given<'a> {
 
     /// Returns the omitted settings whose defaults depend on the model and the record counts.
     pub(super) fn open(&self, model: &ModelSpec) -> OpenSettings {
-        OpenSettings::of(model, |section, key| self.lacks(section, key))
+        OpenSettings::from_model(model, |section, key| self.lacks(section, key))
     }
 }
 
 /// Fills in defaults for the settings that the file omits.
-pub(super) fn fill(spec: &mut JobSpec, given: &Given<'_>) {
+pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
     let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);
     if !given.0.contains_key("secure_aggregation") {
         *thresholds = SecureAggregationSpec::for_agencies(agencies);
@@ -44,11 +44,11 @@ pub(super) fn fill(spec: &mut JobSpec, given: &Given<'_>) {
     }
     if spec.query.is_some() {
         let (clip_norm, sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
-        let usual = UsualSettings { clip_norm, sampling_rate, ..UsualSettings::STAND_IN };
-        return given.open(&spec.model).fill_privacy(privacy, &usual);
+        let defaults = DefaultSettings { clip_norm, sampling_rate, ..DefaultSettings::PLACEHOLDER };
+        return given.open(&spec.model).fill_privacy(privacy, &defaults);
     }
     spec.open = OpenSettings::from_job(spec, |section, key| given.lacks(section, key));
-    spec.fill_open(STAND_IN_RECORDS.saturating_mul(agencies as u64));
+    spec.fill_open(PLACEHOLDER_RECORDS.saturating_mul(agencies as u64));
 }
 
 #[cfg(test)]
@@ -64,7 +64,7 @@ mod tests {
         before.to_owned()
     }
 
-    fn of(agencies: usize) -> String {
+    fn job_with_agencies(agencies: usize) -> String {
         let names: Vec<String> = (0..agencies).map(|i| format!("\"a{i}\"")).collect();
         let text = without_thresholds(JOB);
         text.replace(r#"["a", "b", "c", "d", "e"]"#, &format!("[{}]", names.join(",")))
@@ -96,8 +96,8 @@ mod tests {
             let t = Thresholds::solve(n, share, s.dropout_fraction, s.min_survivors).unwrap();
             assert_eq!((t.corrupt, t.u_min), (corrupt, least), "{n}");
         }
-        assert_eq!(plan(&of(3)).thresholds.u_min, 3);
-        let two = JobSpec::from_toml(&of(2)).unwrap_err().to_string();
+        assert_eq!(plan(&job_with_agencies(3)).thresholds.u_min, 3);
+        let two = JobSpec::from_toml(&job_with_agencies(2)).unwrap_err().to_string();
         assert!(two.contains("agencies: 2 ") && two.contains("add 1 more"), "{two}");
     }
 
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn no_share_of_dropouts_is_filled_in_that_a_large_roster_has_no_graph_for() {
         let dropouts = |agencies: usize, lines: &str| {
-            let text = format!("{}[secure_aggregation]\n{lines}", of(agencies));
+            let text = format!("{}[secure_aggregation]\n{lines}", job_with_agencies(agencies));
             JobSpec::from_toml(&text).unwrap().secure_aggregation.dropout_fraction
         };
         assert_eq!([129, 364, 365, 2000].map(|n| dropouts(n, "")), [0.2, 0.2, 0.1, 0.1]);

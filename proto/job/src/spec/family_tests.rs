@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::family::graph::tests::DIGITS as NETWORK;
-use crate::family::{FAMILIES_OF_DEVICE, FAMILIES_OF_PROGRAM, TrainedBy};
+use crate::family::{CUDA_FAMILIES, LIBTORCH_FAMILIES, TrainedBy};
 use tributary_ledger::canonical_json;
 
 const DIGITS: &str = include_str!("../../../../simulations/scenarios/demo/digits-cnn.toml");
@@ -76,11 +76,11 @@ fn a_word_that_is_no_family_shows_all_of_them() {
 fn policies_name_every_family_that_needs_the_trainer_program() {
     for (text, ..) in SLIPS {
         let model = JobSpec::from_toml(text).unwrap().model;
-        let (word, trained_by) = (model.policy_word(), model.family().trained_by());
+        let (word, trained_by) = (model.policy_name(), model.family().trained_by());
         let needed = trained_by == TrainedBy::Program;
-        assert_eq!(FAMILIES_OF_PROGRAM.contains(&word), needed, "{model:?}");
+        assert_eq!(LIBTORCH_FAMILIES.contains(&word), needed, "{model:?}");
         let with_device = matches!(trained_by, TrainedBy::Images(_) | TrainedBy::Texts(_));
-        assert_eq!(FAMILIES_OF_DEVICE.contains(&word), with_device, "{model:?}");
+        assert_eq!(CUDA_FAMILIES.contains(&word), with_device, "{model:?}");
     }
 }
 
@@ -125,7 +125,10 @@ fn times_to_an_event_need_durations_and_rising_intervals() {
         .replace("intervals = [2, 4, 8, 12, 16, 20, 26, 39, 52]", "hidden = []")
         .replace("family = \"cox\"", "family = \"mlp\"");
     let error = JobSpec::from_toml(&other).unwrap_err().to_string();
-    assert!(error.contains("data.label.duration: family \"mlp\" does not support time-to-event labels"), "{error}");
+    assert!(
+        error.contains("data.label.duration: family \"mlp\" does not support time-to-event labels"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -165,13 +168,18 @@ fn an_encoder_learns_hidden_tokens_where_there_is_no_label() {
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";
     says("[training]", lora, "model.base: is missing: adapters need the model that they adapt");
     let both = GAPS.replace("[training]", lora);
-    says_of(&both, "masking = 0.15", &base, "model.masking: adapters on a base learn labels");
+    assert_error_for(
+        &both,
+        "masking = 0.15",
+        &base,
+        "model.masking: adapters on a base learn labels",
+    );
     let adapters = both.replace("masked = true", "").replace("masking = 0.15", base_only(&base));
     let error = JobSpec::from_toml(&adapters).unwrap_err().to_string();
     assert!(error.contains("data.label: adapters learn labels: texts need one"), "{error}");
 }
 
-fn says_of(text: &str, from: &str, to: &str, wanted: &str) {
+fn assert_error_for(text: &str, from: &str, to: &str, wanted: &str) {
     let error = refused(text, from, to);
     assert!(error.contains(wanted), "{error}");
 }
@@ -195,13 +203,23 @@ fn an_encoder_learns_labels_from_scratch_or_by_adapters_on_any_tokens() {
     assert_eq!(job.model.parameters(inputs, outputs), Some(10_754));
     // With or without a vector for the mask, which a base may have learned; nothing else.
     assert!(JobSpec::from_toml(&labelled.replace("vocabulary = 31", "vocabulary = 30")).is_ok());
-    says_of(&labelled, "vocabulary = 31", "vocabulary = 30522", "needs that one: kind = \"file\"");
+    assert_error_for(
+        &labelled,
+        "vocabulary = 31",
+        "vocabulary = 30522",
+        "needs that one: kind = \"file\"",
+    );
     let base = format!("positions = 32\nbase = \"{}\"", "0".repeat(64));
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";
     let adapted = labelled.replace("positions = 32", &base).replace("[training]", lora);
     let job = JobSpec::from_toml(&adapted).unwrap();
     assert_eq!(job.model.parameters(32, 2), Some(2 * 64 + 2 * 33));
-    says_of(BABBLE, "context = 32", "context = 32\nmasked = true", "does not support masked tokens");
+    assert_error_for(
+        BABBLE,
+        "context = 32",
+        "context = 32\nmasked = true",
+        "does not support masked tokens",
+    );
     let file = format!("kind = \"file\"\nsha256 = \"{}\"\nvocabulary = 500", "0".repeat(64));
     let (from, _) = BABBLE.split_once("characters = ").unwrap();
     let listed = BABBLE[from.len()..].lines().next().unwrap();

@@ -53,7 +53,7 @@ impl GroupSpec {
 
     /// Returns the index of the group that contains a number.
     #[must_use]
-    pub fn of_number(&self, number: f64) -> u8 {
+    pub fn group_for_number(&self, number: f64) -> u8 {
         let place = self.edges.iter().filter(|edge| number >= **edge).count();
         if number.is_nan() { self.count() as u8 } else { place as u8 }
     }
@@ -64,16 +64,16 @@ impl GroupSpec {
         match (self.values.is_empty(), self.edges.is_empty()) {
             (false, true) => {
                 let distinct: BTreeSet<&str> = self.values.iter().map(|v| v.trim()).collect();
-                let fine = distinct.len() == self.values.len() && !distinct.contains("");
-                if fine && (2..=MAX_GROUPS).contains(&distinct.len()) {
+                let is_valid = distinct.len() == self.values.len() && !distinct.contains("");
+                if is_valid && (2..=MAX_GROUPS).contains(&distinct.len()) {
                     return Ok(());
                 }
                 refuse("between 2 and 16 distinct values, none of them empty")
             }
             (true, false) => {
                 let rise = self.edges.iter().zip(self.edges.iter().skip(1)).all(|(a, b)| a < b);
-                let fine = rise && self.edges.iter().all(|edge| edge.is_finite());
-                if fine && self.edges.len() < MAX_GROUPS {
+                let is_valid = rise && self.edges.iter().all(|edge| edge.is_finite());
+                if is_valid && self.edges.len() < MAX_GROUPS {
                     return Ok(());
                 }
                 refuse("between 1 and 15 edges, finite and in ascending order")
@@ -86,7 +86,7 @@ impl GroupSpec {
 /// Checks the columns of groups by themselves and against the other columns.
 pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
     let mut found = Mistakes::default();
-    found.unless(data.groups.len() <= MAX_COLUMNS, "data.groups", "at most 8 columns");
+    found.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "at most 8 columns");
     let mut columns = BTreeSet::new();
     for groups in &data.groups {
         found.check(groups.validate());
@@ -100,9 +100,9 @@ pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
         } else {
             continue;
         };
-        found.say("data.groups", format!("{column} {problem}"));
+        found.report("data.groups", format!("{column} {problem}"));
     }
-    found.end()
+    found.into_result()
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
         let age = edges(&[40.0, 65.5]);
         assert_eq!(age.names(), ["< 40", "40 to 65.5", "65.5 and more"]);
         let places = [-1.0, 39.9, 40.0, 65.5, f64::INFINITY, f64::NAN];
-        assert_eq!(places.map(|cell| age.of_number(cell)), [0, 0, 1, 2, 2, 3]);
+        assert_eq!(places.map(|cell| age.group_for_number(cell)), [0, 0, 1, 2, 2, 3]);
         assert_eq!((sex.count(), age.count()), (2, 3));
     }
 

@@ -1,13 +1,13 @@
 //! Collects a specification's validation errors, in the order in which they are found.
 
-use tributary_settings::{Mistake, lines};
+use tributary_settings::{Mistake, format_mistakes};
 
 /// Maximum number of mistakes reported; a longer list would not help.
-const MOST: usize = 32;
+const MAX_MISTAKES: usize = 32;
 
 /// An invalid specification: the first mistake with its field, and any further mistakes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("job specification: {}", lines(&self.mistakes()))]
+#[error("job specification: {}", format_mistakes(&self.mistakes()))]
 pub struct SpecError {
     /// Dotted path of the field.
     pub field: String,
@@ -31,10 +31,11 @@ impl SpecError {
     /// Prefixes every field with a section name.
     #[must_use]
     pub(crate) fn within(self, section: &str) -> Self {
-        let of = |field: String| format!("{section}.{field}");
+        let prefixed = |field: String| format!("{section}.{field}");
         let others = self.others.into_iter();
-        let others = others.map(|other| Mistake { field: of(other.field), ..other }).collect();
-        Self { field: of(self.field), problem: self.problem, others }
+        let others =
+            others.map(|other| Mistake { field: prefixed(other.field), ..other }).collect();
+        Self { field: prefixed(self.field), problem: self.problem, others }
     }
 
     /// Keeps only the first error, for single-line output.
@@ -44,13 +45,14 @@ impl SpecError {
     }
 }
 
-/// Returns an error unless the condition holds. Like [`Mistakes::unless`], for checks that stop at their first mistake.
+/// Returns an error unless the condition holds. Like [`Mistakes::require`], for checks that stop at their first
+/// mistake.
 pub(crate) fn require(
-    fine: bool,
+    condition: bool,
     field: &str,
     problem: impl Into<String>,
 ) -> Result<(), SpecError> {
-    if fine { Ok(()) } else { Err(SpecError::new(field, problem)) }
+    if condition { Ok(()) } else { Err(SpecError::new(field, problem)) }
 }
 
 /// Collects validation errors in the order in which they are found.
@@ -59,30 +61,30 @@ pub(crate) struct Mistakes(Vec<Mistake>);
 
 impl Mistakes {
     /// Starts with the mistakes found while parsing the file.
-    pub(crate) fn of(mistakes: Vec<Mistake>) -> Self {
+    pub(crate) fn new(mistakes: Vec<Mistake>) -> Self {
         Self(mistakes)
     }
 
     /// Records a check's mistakes and returns whether it passed.
     pub(crate) fn check(&mut self, result: Result<(), SpecError>) -> bool {
         let Err(SpecError { field, problem, others }) = result else { return true };
-        self.say(field, problem);
-        others.into_iter().for_each(|other| self.say(other.field, other.problem));
+        self.report(field, problem);
+        others.into_iter().for_each(|other| self.report(other.field, other.problem));
         false
     }
 
     /// Records a mistake, unless it is a duplicate or the limit is reached.
-    pub(crate) fn say(&mut self, field: impl Into<String>, problem: impl Into<String>) {
+    pub(crate) fn report(&mut self, field: impl Into<String>, problem: impl Into<String>) {
         let mistake = Mistake { field: field.into(), problem: problem.into() };
-        if self.0.len() < MOST && !self.0.contains(&mistake) {
+        if self.0.len() < MAX_MISTAKES && !self.0.contains(&mistake) {
             self.0.push(mistake);
         }
     }
 
     /// Records a mistake unless the condition holds.
-    pub(crate) fn unless(&mut self, fine: bool, field: &str, problem: &str) {
-        if !fine {
-            self.say(field, problem);
+    pub(crate) fn require(&mut self, condition: bool, field: &str, problem: &str) {
+        if !condition {
+            self.report(field, problem);
         }
     }
 
@@ -91,7 +93,7 @@ impl Mistakes {
     }
 
     /// Returns all mistakes as one error, or `Ok` if there are none.
-    pub(crate) fn end(self) -> Result<(), SpecError> {
+    pub(crate) fn into_result(self) -> Result<(), SpecError> {
         let mut all = self.0.into_iter();
         match all.next() {
             Some(Mistake { field, problem }) => {
@@ -110,18 +112,18 @@ mod tests {
     fn all_mistakes_are_one_error_with_the_first_in_front() {
         let mut found = Mistakes::default();
         assert!(found.check(Ok(())) && found.is_empty());
-        found.unless(true, "a", "is fine");
-        found.say("a", "must be 1");
-        found.unless(false, "a", "must be 1");
+        found.require(true, "a", "is fine");
+        found.report("a", "must be 1");
+        found.require(false, "a", "must be 1");
         assert!(!found.check(Err(SpecError::new("b", "must be 2"))));
-        let error = found.end().unwrap_err();
+        let error = found.into_result().unwrap_err();
         assert_eq!((error.field.as_str(), error.others.len()), ("a", 1));
         let text = "job specification: 2 mistakes\n  a: must be 1\n  b: must be 2";
         assert_eq!(error.to_string(), text);
         assert_eq!(error.first().to_string(), "job specification: a: must be 1");
-        assert!(Mistakes::default().end().is_ok());
+        assert!(Mistakes::default().into_result().is_ok());
         let mut many = Mistakes::default();
-        (0..100).for_each(|i| many.say(i.to_string(), "is wrong"));
-        assert_eq!(many.end().unwrap_err().others.len(), MOST - 1);
+        (0..100).for_each(|i| many.report(i.to_string(), "is wrong"));
+        assert_eq!(many.into_result().unwrap_err().others.len(), MAX_MISTAKES - 1);
     }
 }

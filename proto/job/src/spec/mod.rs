@@ -32,7 +32,7 @@ use tributary_secagg::{Digest, MAX_ROSTER};
 pub use tributary_value::terminal::{is_printable, printable};
 
 use crate::card::CardSpec;
-use crate::evaluation::{EvaluationSpec, Measures};
+use crate::evaluation::{EvaluationKind, EvaluationSpec};
 use crate::fairness::{self, FairnessSpec, RepairSpec};
 use crate::family;
 use crate::query::QuerySpec;
@@ -40,7 +40,7 @@ use crate::serde_defaults::is_default;
 
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
-    ModelSpec, NormKind, hidden_tokens,
+    ModelSpec, NormKind, masked_token_count,
 };
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
 pub use data::{
@@ -53,19 +53,19 @@ pub use mistakes::SpecError;
 pub(crate) use mistakes::{Mistakes, require};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use prompt::PromptPart;
-pub use question::USUAL_SURVIVORS;
+pub use question::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
 pub(crate) use reads::numbered;
 pub use scale::Scale;
-pub use secure_aggregation::{MOST_ATTEMPTS, SecureAggregationSpec};
-pub use settle::{OpenSettings, STAND_IN_RECORDS};
+pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
+pub use settle::{OpenSettings, PLACEHOLDER_RECORDS};
 pub(crate) use text::check_sha256;
 pub use text::{MAX_CONTEXT, MAX_VOCABULARY, TextSpec, TokenizerSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
 
 /// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
-pub const MAX_SIMULATED: usize = 20_000;
+pub const MAX_SIMULATED_AGENCIES: usize = 20_000;
 
 /// Maximum characters in a description.
 pub const MAX_DESCRIPTION_CHARS: usize = 256;
@@ -114,7 +114,7 @@ pub struct JobSpec {
     /// tenth above 128 agencies) may drop out of a round.
     #[serde(default = "SecureAggregationSpec::usual")]
     pub secure_aggregation: SecureAggregationSpec,
-    /// The query, for a job without a model; see [`JobSpec::question`].
+    /// The query, for a job without a model; see [`JobSpec::from_query`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub query: Option<QuerySpec>,
@@ -125,7 +125,7 @@ pub struct JobSpec {
     /// it take part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// The settings that the file omits, which [`JobSpec::settle`] chooses.
+    /// The settings that the file omits, which [`JobSpec::resolve_defaults`] chooses.
     #[serde(skip)]
     #[schemars(skip)]
     pub open: OpenSettings,
@@ -187,7 +187,9 @@ impl JobSpec {
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
         let problem = "counts correct and incorrect predictions, which are undefined for censored records: leave it out";
         require(self.data.label.duration.is_none(), "evaluation", problem)?;
-        evaluation.validate(Measures::of(&self.data)).map_err(|error| error.within("evaluation"))
+        evaluation
+            .validate(EvaluationKind::from_data(&self.data))
+            .map_err(|error| error.within("evaluation"))
     }
 
     /// Checks every bound that does not depend on the roster.
@@ -198,50 +200,52 @@ impl JobSpec {
         self.validate_with(usize::from(MAX_ROSTER))
     }
 
-    /// Validates the job of a simulation, which may have up to [`MAX_SIMULATED`] agencies.
+    /// Validates the job of a simulation, which may have up to [`MAX_SIMULATED_AGENCIES`] agencies.
     ///
     /// # Errors
     /// All mistakes.
     pub fn validate_simulated(&self) -> Result<(), SpecError> {
-        self.validate_with(MAX_SIMULATED)
+        self.validate_with(MAX_SIMULATED_AGENCIES)
     }
 
-    fn validate_with(&self, most_agencies: usize) -> Result<(), SpecError> {
+    fn validate_with(&self, max_agencies: usize) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         found.check(check_name("name", &self.name));
         found.check(check_name("dataset", &self.dataset));
         found.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
-        found.check(check_agencies(&self.agencies, most_agencies));
+        found.check(check_agencies(&self.agencies, max_agencies));
         found.check(match &self.query {
-            Some(query) => self.validate_question(query),
+            Some(query) => self.validate_query(query),
             None => self.validate_learning(),
         });
         found.check(self.secure_aggregation.validate());
         if let Some(study) = &self.study {
             // Require one spelling of the hash, so that equal jobs have equal manifests.
             let is_hash = Digest::from_hex(study).is_ok_and(|hash| hash.to_string() == *study);
-            found.unless(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
+            found.require(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
         }
         if let Some(project) = &self.project {
             found.check(check_name("project", project));
         }
-        found.end()
+        found.into_result()
     }
 
     /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
-        let there = |name: &str, is_missing: bool| match is_missing {
+        let require_section = |name: &str, is_missing: bool| match is_missing {
             true => Err(SpecError::new(name, format!("missing field `{name}`"))),
             false => Ok(()),
         };
         // Checks across sections run only if each section is valid by itself.
-        let data = there("data", is_default(&self.data)).and_then(|()| self.data.validate());
+        let data =
+            require_section("data", is_default(&self.data)).and_then(|()| self.data.validate());
         let data = found.check(data.and_then(|()| self.data.check_label_for(&self.model)));
-        let model = there("model", is_default(&self.model)).and_then(|()| self.model.validate());
+        let model =
+            require_section("model", is_default(&self.model)).and_then(|()| self.model.validate());
         let model = found.check(model);
         let fits = data && model && found.check(self.model.validate_for(&self.data));
-        let training = there("training", is_default(&self.training));
+        let training = require_section("training", is_default(&self.training));
         let training = found.check(training.and_then(|()| self.training.validate()));
         let privacy = found.check(self.privacy.validate());
         let local = training && privacy && found.check(self.validate_local());
@@ -262,36 +266,36 @@ impl JobSpec {
         if let Some(card) = &self.card {
             found.check(card.validate());
         }
-        found.end()
+        found.into_result()
     }
 }
 
-fn check_agencies(agencies: &[String], most: usize) -> Result<(), SpecError> {
+fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
     let mut found = Mistakes::default();
     let count = agencies.len();
     if count < 3 {
         let problem = format!(
-            "{count} named, between 3 and {most} are supported: in a sum of fewer, one agency that colludes with the \
-             aggregator would see another's contribution; add {} more",
+            "{count} named, between 3 and {limit} are supported: in a sum of fewer, one agency that colludes with \
+             the aggregator would see another's contribution; add {} more",
             3 - count
         );
-        found.say("agencies", problem);
-    } else if count > most {
-        found.say("agencies", format!("{count} named, between 3 and {most} are supported"));
+        found.report("agencies", problem);
+    } else if count > limit {
+        found.report("agencies", format!("{count} named, between 3 and {limit} are supported"));
     }
     let mut seen = std::collections::BTreeSet::new();
     for agency in agencies {
         if found.check(check_name("agencies", agency)) && !seen.insert(agency) {
-            found.say("agencies", format!("{agency} is listed twice"));
+            found.report("agencies", format!("{agency} is listed twice"));
         }
     }
-    found.end()
+    found.into_result()
 }
 
 /// Checks that a text is one printable line within the length limit.
-pub(crate) fn check_line(field: &str, text: &str, most: usize) -> Result<(), SpecError> {
-    let fits = text.chars().count() <= most && text.chars().all(is_printable);
-    require(fits, field, format!("at most {most} printable characters on one line"))
+pub(crate) fn check_line(field: &str, text: &str, limit: usize) -> Result<(), SpecError> {
+    let fits = text.chars().count() <= limit && text.chars().all(is_printable);
+    require(fits, field, format!("at most {limit} printable characters on one line"))
 }
 
 pub(crate) fn check_name(field: &str, name: &str) -> Result<(), SpecError> {

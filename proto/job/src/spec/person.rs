@@ -12,7 +12,7 @@ impl JobSpec {
     /// Names both.
     pub fn check_person_column(&self, key: impl Fn(&str) -> String) -> Result<(), SpecError> {
         let Some(person) = &self.data.person_column else { return Ok(()) };
-        let others = self.columns_read().into_iter().filter(|read| !read.identifies);
+        let others = self.columns_read().into_iter().filter(|read| !read.is_person_id);
         let mut columns = others.flat_map(ColumnRead::names);
         let wanted = key(person);
         match columns.find(|column| key(column) == wanted) {

@@ -59,7 +59,7 @@ impl PrivacyMode {
     }
 
     /// Describes the guarantee in a sentence. Model cards store this text, so never reword it.
-    pub fn promise(self) -> &'static str {
+    pub fn guarantee(self) -> &'static str {
         match self {
             Self::Record => {
                 "hides whether one record took part from the aggregator with the tolerated colluders, \
@@ -157,7 +157,7 @@ impl PrivacySpec {
         let mut found = Mistakes::default();
         let rate = positive(self.sampling_rate) && self.sampling_rate <= 1.0;
         let delta = self.delta > 0.0 && self.delta < 0.01;
-        for (field, value, fine, bounds) in [
+        for (field, value, is_valid, bounds) in [
             (
                 "clip_norm",
                 self.clip_norm,
@@ -174,14 +174,14 @@ impl PrivacySpec {
                 ),
                 false => format!("must be {bounds}"),
             };
-            found.unless(fine, &format!("privacy.{field}"), &problem);
+            found.require(is_valid, &format!("privacy.{field}"), &problem);
         }
         found.check(self.adaptive_clip.as_ref().map_or(Ok(()), |clip| clip.validate(self.mode)));
         if let Some(compact) = self.compact {
             let text = "trades noise for bytes, and mode \"none\" has no noise: remove it";
-            found.unless(self.mode.is_private(), "privacy.compact", text);
+            found.require(self.mode.is_private(), "privacy.compact", text);
             let within = (0.25..=100.0).contains(&compact.resolution);
-            found.unless(within, "privacy.compact.resolution", "must be between 0.25 and 100");
+            found.require(within, "privacy.compact.resolution", "must be between 0.25 and 100");
         }
         found.check(match (self.mode, self.epsilon, self.noise_multiplier) {
             (PrivacyMode::None, None, None) => Ok(()),
@@ -196,7 +196,7 @@ impl PrivacySpec {
                 "give exactly one of epsilon and noise_multiplier, positive",
             )),
         });
-        found.end()
+        found.into_result()
     }
 
     fn validate_statistics(&self) -> Result<(), SpecError> {
@@ -213,11 +213,11 @@ impl AdaptiveClip {
         require(mode.is_private(), "privacy.adaptive_clip", problem)?;
         let mut found = Mistakes::default();
         let quantile = self.quantile > 0.0 && self.quantile < 1.0;
-        found.unless(quantile, &field("quantile"), "must be in (0, 1)");
+        found.require(quantile, &field("quantile"), "must be in (0, 1)");
         let rate = self.learning_rate > 0.0 && self.learning_rate <= 1.0;
-        found.unless(rate, &field("learning_rate"), "must be in (0, 1]");
+        found.require(rate, &field("learning_rate"), "must be in (0, 1]");
         let noise = self.count_noise.is_none_or(|v| (1e-3..=1e9).contains(&v));
-        found.unless(noise, &field("count_noise"), "must be between 0.001 and 1e9");
-        found.end()
+        found.require(noise, &field("count_noise"), "must be between 0.001 and 1e9");
+        found.into_result()
     }
 }

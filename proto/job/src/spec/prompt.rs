@@ -9,8 +9,7 @@ use super::{DataSpec, SpecError, TextSpec, TokenizerSpec, require};
 const MAX_COLUMNS: usize = 64;
 
 /// Error message for an unmatched brace.
-const OPEN: &str =
-    "write a column in braces, as in {report}; double a literal brace";
+const UNMATCHED_BRACE: &str = "write a column in braces, as in {report}; double a literal brace";
 
 /// A piece of a prompt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +31,9 @@ fn parts(prompt: &str) -> Result<Vec<PromptPart<'_>>, &'static str> {
             continue;
         }
         let column = tail.strip_prefix('{').and_then(|tail| tail.split_once('}'));
-        let (column, after) =
-            column.filter(|(name, _)| !name.is_empty() && !name.contains('{')).ok_or(OPEN)?;
+        let (column, after) = column
+            .filter(|(name, _)| !name.is_empty() && !name.contains('{'))
+            .ok_or(UNMATCHED_BRACE)?;
         parts.push(PromptPart::Column(column));
         rest = after;
     }
@@ -78,8 +78,7 @@ impl TextSpec {
         let Some(prompt) = &self.prompt else {
             let Some(end) = &self.end else { return Ok(()) };
             let has_file = matches!(self.tokenizer, TokenizerSpec::File { .. });
-            let problem =
-                "without data.text.prompt it needs a model that generates text, and a tokenizer file";
+            let problem = "without data.text.prompt it needs a model that generates text, and a tokenizer file";
             require(writes && (has_file || self.conversation.is_some()), "data.text.end", problem)?;
             return require(end.len() <= MAX_PROMPT, "data.text.end", "at most 8,192 bytes");
         };
@@ -89,7 +88,11 @@ impl TextSpec {
         let problem = "goes before an answer that is learned: leave it out where texts have a label or masked tokens";
         require(writes, field, problem)?;
         parts(prompt).map_err(|problem| SpecError::new(field, problem))?;
-        require(self.prompt_columns().count() <= MAX_COLUMNS, field, "may refer to at most 64 cells")?;
+        require(
+            self.prompt_columns().count() <= MAX_COLUMNS,
+            field,
+            "may refer to at most 64 cells",
+        )?;
         let person = data.person_column.as_deref();
         self.prompt_columns().try_for_each(|column| {
             // Compare names as table headers are compared.

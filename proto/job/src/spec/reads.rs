@@ -18,12 +18,12 @@ pub struct ColumnRead<'a> {
     /// Number of columns in a block; `None` for a single column.
     count: Option<u32>,
     /// Whether the column is read only as the person identifier.
-    pub identifies: bool,
+    pub is_person_id: bool,
 }
 
 impl<'a> ColumnRead<'a> {
     pub(crate) fn one(name: &'a str) -> Self {
-        Self { name, count: None, identifies: false }
+        Self { name, count: None, is_person_id: false }
     }
 
     /// Matches the prefix followed by any number.
@@ -32,7 +32,7 @@ impl<'a> ColumnRead<'a> {
     }
 
     fn person(name: &'a str) -> Self {
-        Self { identifies: true, ..Self::one(name) }
+        Self { is_person_id: true, ..Self::one(name) }
     }
 
     /// The names of the columns.
@@ -50,13 +50,13 @@ impl<'a> ColumnRead<'a> {
 
     /// Whether one of the columns matches `key`, a name normalised by [`fold`].
     pub(crate) fn has(&self, key: &str) -> bool {
-        let Some((name, count)) = self.numbers() else { return self.key() == key };
+        let Some((name, count)) = self.block() else { return self.key() == key };
         numbered(key).any(|(other, number)| other == name && number < count)
     }
 
     /// Returns a block's prefix, normalised by [`fold`], and its column count; `None` for a single column. Trailing
     /// spaces in the prefix are kept, because the number follows them.
-    pub(crate) fn numbers(&self) -> Option<(String, u32)> {
+    pub(crate) fn block(&self) -> Option<(String, u32)> {
         let count = self.count?;
         let mut first = fold(&format!("{}0", self.name));
         first.pop();
@@ -113,7 +113,7 @@ impl JobSpec {
             open: _,
         } = self;
         let mut columns = data.columns_read();
-        columns.extend(query.iter().flat_map(of_question));
+        columns.extend(query.iter().flat_map(query_columns));
         columns
     }
 }
@@ -166,7 +166,7 @@ impl FeatureSpec {
     }
 }
 
-fn of_question(query: &QuerySpec) -> Vec<ColumnRead<'_>> {
+fn query_columns(query: &QuerySpec) -> Vec<ColumnRead<'_>> {
     let QuerySpec {
         // `QuerySpec::sources` covers `columns`; the other fields only refer to them.
         columns: _,

@@ -26,7 +26,7 @@ impl Scale {
 
     /// Returns a feature's scale; `None` for a category or as for [`Self::new`].
     #[must_use]
-    pub fn of(feature: &FeatureSpec) -> Option<Self> {
+    pub fn from_feature(feature: &FeatureSpec) -> Option<Self> {
         match *feature {
             FeatureSpec::Numeric { min, max, transform, .. } => {
                 Self::new((min, max), transform, true)
@@ -41,7 +41,7 @@ impl Scale {
     /// Whether a number is within the bounds.
     #[inline]
     #[must_use]
-    pub fn holds(&self, value: f64) -> bool {
+    pub fn contains(&self, value: f64) -> bool {
         (self.min..=self.max).contains(&value)
     }
 
@@ -62,14 +62,14 @@ impl Scale {
     /// Returns the smallest value that scales to at least `input`, as an f32, the precision that other libraries use
     /// for cells. Infinity if there is none.
     #[must_use]
-    pub fn least(&self, input: f32) -> f32 {
-        self.least_exact(input) as f32
+    pub fn min_value_for(&self, input: f32) -> f32 {
+        self.exact_min_value_for(input) as f32
     }
 
-    /// As [`Self::least`], without rounding to 32 bits.
+    /// As [`Self::min_value_for`], without rounding to 32 bits.
     #[must_use]
-    pub fn least_exact(&self, input: f32) -> f64 {
-        let reaches = |key: i64| self.apply(of_key(key)) >= input;
+    pub fn exact_min_value_for(&self, input: f32) -> f64 {
+        let reaches = |key: i64| self.apply(float_from_key(key)) >= input;
         let (mut low, mut high) = (key(f32::MIN.into()), key(f32::MAX.into()));
         if !reaches(high) {
             return f64::INFINITY;
@@ -78,7 +78,7 @@ impl Scale {
             let middle = (i128::from(low) + i128::from(high)).div_euclid(2) as i64;
             if reaches(middle) { high = middle } else { low = middle + 1 }
         }
-        of_key(low)
+        float_from_key(low)
     }
 }
 
@@ -95,7 +95,7 @@ fn key(value: f64) -> i64 {
     if value.is_sign_negative() { -bits } else { bits }
 }
 
-fn of_key(key: i64) -> f64 {
+fn float_from_key(key: i64) -> f64 {
     let size = f64::from_bits(key.unsigned_abs());
     if key < 0 { -size } else { size }
 }
@@ -109,7 +109,7 @@ mod tests {
     fn numbers_with_few_digits_stay_on_their_side() {
         let scale = Scale::new((0.0, 1.4), Transform::Identity, true).unwrap();
         let cell = 0.7;
-        assert!(cell as f32 >= scale.least(scale.apply(cell)));
+        assert!(cell as f32 >= scale.min_value_for(scale.apply(cell)));
     }
 
     #[test]
@@ -121,15 +121,15 @@ mod tests {
         ] {
             let scale = Scale::new(bounds, transform, true).unwrap();
             for input in [-0.99, -0.3, 0.0, 0.123_456_7, 0.9, 1.0] {
-                let least = scale.least(input);
+                let least = scale.min_value_for(input);
                 // Rounding may have moved it by one f32.
                 let (before, after) = (least.next_down().next_down(), least.next_up());
                 assert!(scale.apply(after.into()) >= input, "{bounds:?} {input}: {least}");
                 assert!(scale.apply(before.into()) < input, "{bounds:?} {input}: {least}");
             }
             // Every number reaches the lower bound, and none is beyond the upper one.
-            assert_eq!(scale.least(-1.0), f32::MIN);
-            assert_eq!(scale.least(1.5), f32::INFINITY);
+            assert_eq!(scale.min_value_for(-1.0), f32::MIN);
+            assert_eq!(scale.min_value_for(1.5), f32::INFINITY);
         }
         assert!(Scale::new((3.0, 3.0), Transform::Identity, true).is_none());
     }

@@ -9,7 +9,7 @@ use crate::serde_defaults::is_default;
 use crate::version::Version;
 
 /// Maximum number of attempts per round.
-pub const MOST_ATTEMPTS: u16 = 16;
+pub const MAX_ATTEMPTS: u16 = 16;
 
 /// The lowest survivor threshold; derived thresholds are never below it.
 const MIN_SURVIVORS: u16 = 3;
@@ -109,14 +109,14 @@ impl SecureAggregationSpec {
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
-        for (field, fine, bounds) in [
+        for (field, is_valid, bounds) in [
             ("corrupt_fraction", (0.0..0.5).contains(&self.corrupt_fraction), "in [0, 0.5)"),
             ("dropout_fraction", (0.0..1.0).contains(&self.dropout_fraction), "in [0, 1)"),
-            ("max_attempts", (1..=MOST_ATTEMPTS).contains(&self.max_attempts), "between 1 and 16"),
+            ("max_attempts", (1..=MAX_ATTEMPTS).contains(&self.max_attempts), "between 1 and 16"),
             ("spare_attempts", self.spare_attempts <= 100_000, "at most 100,000"),
         ] {
-            found.unless(fine, &format!("secure_aggregation.{field}"), bounds);
+            found.require(is_valid, &format!("secure_aggregation.{field}"), bounds);
         }
-        found.end()
+        found.into_result()
     }
 }

@@ -114,7 +114,7 @@ impl TextSpec {
     }
 
     /// Returns the maximum number of tokens per text.
-    pub fn longest(&self) -> u32 {
+    pub fn max_tokens(&self) -> u32 {
         if self.pair.is_some() { self.context / 2 } else { self.context }
     }
 
@@ -155,9 +155,9 @@ impl TokenizerSpec {
         };
         let field = "data.text.tokenizer.characters";
         let distinct: BTreeSet<char> = characters.chars().collect();
-        let (count, most) = (characters.chars().count(), MAX_VOCABULARY as usize);
+        let (count, limit) = (characters.chars().count(), MAX_VOCABULARY as usize);
         let problem = "characters must be distinct, and fewer than a million";
-        require(distinct.len() == count && count < most, field, problem)?;
+        require(distinct.len() == count && count < limit, field, problem)?;
         require(distinct.contains(&'\n'), field, "a line feed must be among them: it ends a text")
     }
 }

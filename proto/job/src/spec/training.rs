@@ -135,22 +135,22 @@ impl TrainingSpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         let rounds = (1..=100_000).contains(&self.rounds);
-        found.unless(rounds, "training.rounds", "between 1 and 100,000");
+        found.require(rounds, "training.rounds", "between 1 and 100,000");
         let text = "must be finite and positive";
-        found.unless(is_rate(self.learning_rate), "training.learning_rate", text);
+        found.require(is_rate(self.learning_rate), "training.learning_rate", text);
         let last = self.final_learning_rate.is_none_or(is_rate);
-        found.unless(last, "training.final_learning_rate", text);
+        found.require(last, "training.final_learning_rate", text);
         let momentum = (0.0..1.0).contains(&self.momentum);
-        found.unless(momentum, "training.momentum", "must be in [0, 1)");
+        found.require(momentum, "training.momentum", "must be in [0, 1)");
         if let Some(rule) = &self.server {
             found.check(rule.validate().map_err(|error| error.within("training.server")));
             let text = "training.server has beta1 instead: leave it out";
-            found.unless(self.momentum == 0.0, "training.momentum", text);
+            found.require(self.momentum == 0.0, "training.momentum", text);
             let text = "training.server takes its place: leave it out";
-            found.unless(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
+            found.require(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
         }
         found.check(self.local.as_ref().map_or(Ok(()), LocalSpec::validate));
-        found.end()
+        found.into_result()
     }
 }
 
@@ -162,7 +162,7 @@ impl LocalSpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         let idle = self.optimiser != OptimiserKind::Adam || self.momentum == 0.0;
-        for (field, fine, bounds) in [
+        for (field, is_valid, bounds) in [
             ("epochs", (1..=1000).contains(&self.epochs), "between 1 and 1000"),
             ("batch_size", (1..=1_048_576).contains(&self.batch_size), "between 1 and 1,048,576"),
             ("learning_rate", is_rate(self.learning_rate), "must be finite and positive"),
@@ -171,9 +171,9 @@ impl LocalSpec {
             ("decay", self.decay > 0.0 && self.decay <= 1.0, "must be in (0, 1]"),
             ("proximal", (0.0..=1e6).contains(&self.proximal), "must be between 0 and 1e6"),
         ] {
-            found.unless(fine, &format!("training.local.{field}"), bounds);
+            found.require(is_valid, &format!("training.local.{field}"), bounds);
         }
-        found.end()
+        found.into_result()
     }
 }
 

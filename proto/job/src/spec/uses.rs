@@ -35,14 +35,14 @@ impl JobSpec {
     /// Whether the sums can reveal a single record's numeric targets, because there is no noise. If only one record has
     /// a feature, that feature's gradient is the record's own, in any network.
     #[must_use]
-    pub fn gives_numbers_away(&self) -> bool {
-        self.data.answers_are_numbers() && !self.privacy.mode.is_private()
+    pub fn may_reveal_targets(&self) -> bool {
+        self.data.has_numeric_predictions() && !self.privacy.mode.is_private()
     }
 
     /// Whether the sums can reveal a single record's label, because there is no noise. Any feature can be defined so
     /// that only one record has it, and its gradient's sign then gives that record's label.
     #[must_use]
-    pub fn gives_labels_away(&self) -> bool {
+    pub fn may_reveal_labels(&self) -> bool {
         self.query.is_none() && !self.privacy.mode.is_private()
     }
 
@@ -56,10 +56,10 @@ impl JobSpec {
     /// an autoencoder.
     #[must_use]
     pub fn learned_features(&self) -> Vec<bool> {
-        let network = self.model.family().own_network();
+        let network = self.model.family().custom_network();
         let before = network.and_then(|network| match network.target? {
             Target::Inputs => Some(0),
-            Target::Features => usize::try_from(network.numbers_read()?).ok(),
+            Target::Features => usize::try_from(network.input_len()?).ok(),
         });
         let mut end = 0usize;
         let is_learned = |feature: &FeatureSpec| {
@@ -74,10 +74,9 @@ impl DataSpec {
     /// The features in order. A block comes twice if the model reads its first columns and predicts the others.
     #[must_use]
     pub fn used_by(&self, model: &ModelSpec) -> Vec<FeatureUse<'_>> {
-        let network = model.family().own_network();
+        let network = model.family().custom_network();
         let network = network.filter(|network| network.target == Some(Target::Features));
-        let read =
-            network.and_then(Graph::numbers_read).and_then(|read| usize::try_from(read).ok());
+        let read = network.and_then(Graph::input_len).and_then(|read| usize::try_from(read).ok());
         // Other models read all of them.
         let mut left = read.unwrap_or(usize::MAX);
         let mut uses = Vec::with_capacity(self.features.len());
@@ -121,12 +120,12 @@ mod tests {
     fn numbers_are_given_away_where_they_are_learned_without_noise() {
         let (mut job, _) = forecast();
         let mut toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
-        assert!(!job.gives_numbers_away());
+        assert!(!job.may_reveal_targets());
         job.privacy.mode = PrivacyMode::None;
         toy.privacy.mode = PrivacyMode::None;
-        assert!(job.gives_numbers_away() && !toy.gives_numbers_away());
-        assert!(job.gives_labels_away() && toy.gives_labels_away());
+        assert!(job.may_reveal_targets() && !toy.may_reveal_targets());
+        assert!(job.may_reveal_labels() && toy.may_reveal_labels());
         toy.privacy.mode = PrivacyMode::Record;
-        assert!(!toy.gives_labels_away());
+        assert!(!toy.may_reveal_labels());
     }
 }

@@ -5,46 +5,46 @@ use crate::spec::JobSpec;
 /// A job feature that a manifest version introduced.
 pub(crate) struct Feature {
     /// Whether a job uses the feature.
-    pub(super) is_in: fn(&JobSpec) -> bool,
+    pub(super) is_used_by: fn(&JobSpec) -> bool,
     /// The job field that enables the feature.
     pub(crate) field: &'static str,
     /// The feature's name in error messages.
-    pub(crate) what: &'static str,
+    pub(crate) name: &'static str,
     /// The wait message for an agency with older software.
-    pub(super) lacks: &'static str,
+    pub(super) outdated_message: &'static str,
 }
 
-pub(super) const QUESTIONS: Feature = Feature {
-    is_in: JobSpec::is_question,
+pub(super) const QUERIES: Feature = Feature {
+    is_used_by: JobSpec::is_query,
     field: "query",
-    what: "questions",
-    lacks: "the installed version cannot answer queries",
+    name: "questions",
+    outdated_message: "the installed version cannot answer queries",
 };
 
-pub(super) const DAYS: Feature = Feature {
-    is_in: |spec| spec.query.as_ref().is_some_and(|query| query.reads_days()),
+pub(super) const DATES: Feature = Feature {
+    is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.reads_dates()),
     field: "query.columns",
-    what: "date columns",
-    lacks: "the installed version cannot answer queries on dates",
+    name: "date columns",
+    outdated_message: "the installed version cannot answer queries on dates",
 };
 
 pub(super) const STUDIES: Feature = Feature {
-    is_in: |spec| spec.study.is_some(),
+    is_used_by: |spec| spec.study.is_some(),
     field: "study",
-    what: "studies",
-    lacks: "the installed version does not support studies",
+    name: "studies",
+    outdated_message: "the installed version does not support studies",
 };
 
 pub(super) const GROUPS: Feature = Feature {
-    is_in: JobSpec::names_groups,
+    is_used_by: JobSpec::names_groups,
     field: "data.groups",
-    what: "groups of people",
-    lacks: "the installed version cannot compare groups of people",
+    name: "groups of people",
+    outdated_message: "the installed version cannot compare groups of people",
 };
 
 pub(super) const NETWORKS: Feature = Feature {
-    is_in: |spec| spec.model.family().own_network().is_some(),
+    is_used_by: |spec| spec.model.family().custom_network().is_some(),
     field: "model.family",
-    what: "networks that a job brings",
-    lacks: "the installed version cannot train custom networks",
+    name: "networks that a job brings",
+    outdated_message: "the installed version cannot train custom networks",
 };

@@ -29,13 +29,13 @@ use tributary_dp::{Accountant, Unit};
 
 use self::feature::Feature;
 use crate::spec::{JobSpec, LabelValues};
-pub(crate) use twelve::has_parts;
+pub(crate) use twelve::has_holdout_split;
 
 /// The newest supported manifest version.
 pub const MANIFEST_VERSION: u32 = 13;
 
 /// The newest version for a job that trains from scratch with an explicit noise multiplier or no noise, unless it
-/// evaluates or needs [`Version::WITH_ROOM`].
+/// evaluates or needs [`Version::WITH_HEADROOM`].
 pub const FRESH_VERSION: u32 = 3;
 
 /// A supported manifest version.
@@ -50,10 +50,10 @@ impl Version {
     pub const FRESH: Self = Self(FRESH_VERSION);
 
     /// The first version that can continue another job's model.
-    pub const GOING_ON: Self = Self(4);
+    pub const WITH_CONTINUATION: Self = Self(4);
 
     /// The first version with queries.
-    pub const ASKING: Self = Self(5);
+    pub const WITH_QUERIES: Self = Self(5);
 
     /// The first version with studies.
     pub const WITH_STUDY: Self = Self(6);
@@ -67,18 +67,18 @@ impl Version {
     /// The first version with custom networks.
     pub const WITH_NETWORK: Self = Self(8);
 
-    /// The first version in which counts are never clamped; see [`Self::makes_room`].
-    pub const WITH_ROOM: Self = Self(9);
+    /// The first version in which counts are never clamped; see [`Self::has_headroom`].
+    pub const WITH_HEADROOM: Self = Self(9);
 
     /// The first version whose queries can read dates and have tight sensitivity; see [`Self::bounds_rows_together`].
-    pub const WITH_DAYS: Self = Self(10);
+    pub const WITH_DATES: Self = Self(10);
 
     /// The first version whose software can read a study that lists its columns. Jobs under such a study need no later
     /// version than other jobs.
     pub const WITH_STUDY_COLUMNS: Self = Self(10);
 
     /// The version for jobs with a target epsilon; see [`Self::accountant`].
-    pub const BY_LOSSES: Self = Self(11);
+    pub const WITH_LOSS_ACCOUNTANT: Self = Self(11);
 
     /// The version for jobs that use a feature in `version/twelve.rs`.
     pub const TWELVE: Self = Self(12);
@@ -86,12 +86,13 @@ impl Version {
     /// The version of a job with noise, a prompt or a pretrained decoder, and of one that uses a feature listed in `version/thirteen.rs`.
     pub const THIRTEEN: Self = Self(13);
 
-    /// The wait message for an agency whose software predates [`Self::GOING_ON`].
-    pub const BEFORE_GOING_ON: &'static str = "the installed version cannot continue from another job's model";
+    /// The wait message for an agency whose software predates [`Self::WITH_CONTINUATION`].
+    pub const LACKS_CONTINUATION: &'static str =
+        "the installed version cannot continue from another job's model";
 
-    /// The wait message for software that predates [`Self::WITH_ROOM`], if a job [needs](Self::needs_room) that
+    /// The wait message for software that predates [`Self::WITH_HEADROOM`], if a job [needs](Self::needs_headroom) that
     /// version.
-    pub const BEFORE_ROOM: &'static str = "the installed version has no room for the counts of tables as large as these, and the model, or the verdict on \
+    pub const LACKS_HEADROOM: &'static str = "the installed version has no room for the counts of tables as large as these, and the model, or the verdict on \
      it, would be wrong";
 
     /// `None` for a version that this software does not know.
@@ -108,22 +109,22 @@ impl Version {
 
     /// Returns the version for a job with an explicit noise multiplier whose counts need no extra headroom.
     #[must_use]
-    pub fn usual_for(spec: &JobSpec, goes_on: bool) -> Self {
-        match (&spec.query, goes_on) {
+    pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
+        match (&spec.query, is_continuation) {
             _ if needs(spec, Self::THIRTEEN) => Self::THIRTEEN,
             _ if needs(spec, Self::TWELVE) => Self::TWELVE,
-            _ if (feature::NETWORKS.is_in)(spec) => Self::WITH_NETWORK,
+            _ if (feature::NETWORKS.is_used_by)(spec) => Self::WITH_NETWORK,
             _ if spec.names_groups() => Self::NEWEST_WITH_GROUPS,
             _ if spec.study.is_some() => Self::WITH_STUDY,
-            (Some(_), _) => Self::ASKING,
-            (None, true) => Self::GOING_ON,
+            (Some(_), _) => Self::WITH_QUERIES,
+            (None, true) => Self::WITH_CONTINUATION,
             (None, false) => Self::FRESH,
         }
     }
 
     /// Returns the oldest version that can express the job and meets its guarantee.
     #[must_use]
-    pub fn least_for(spec: &JobSpec) -> Self {
+    pub fn minimum_for(spec: &JobSpec) -> Self {
         if let Some((since, _)) = newest_feature(spec) {
             return since;
         }
@@ -131,7 +132,7 @@ impl Version {
             && spec.data.is_language_model()
             && spec.unit() == Unit::Record;
         let colluders = spec.secure_aggregation.corrupt_fraction * spec.agencies.len() as f64;
-        if has_open_label(spec) {
+        if is_one_versus_rest(spec) {
             Self(3)
         } else if windows || colluders < 1e-6 {
             Self(2)
@@ -142,10 +143,10 @@ impl Version {
 
     /// Returns the wait message for an agency whose software is too old for the job.
     #[must_use]
-    pub fn if_outdated(spec: &JobSpec) -> &'static str {
+    pub fn outdated_message(spec: &JobSpec) -> &'static str {
         if let Some((_, feature)) = newest_feature(spec) {
-            feature.lacks
-        } else if has_open_label(spec) {
+            feature.outdated_message
+        } else if is_one_versus_rest(spec) {
             "the installed version cannot read a label without `negative`; name that value to continue without an update"
         } else {
             "the installed version would protect less than this job promises"
@@ -168,13 +169,13 @@ impl Version {
 
     /// Whether a job may continue another job's model.
     #[must_use]
-    pub fn goes_on(self) -> bool {
-        self >= Self::GOING_ON
+    pub fn supports_continuation(self) -> bool {
+        self >= Self::WITH_CONTINUATION
     }
 
     /// Whether a job may name a study.
     #[must_use]
-    pub fn knows_studies(self) -> bool {
+    pub fn supports_studies(self) -> bool {
         self >= Self::WITH_STUDY
     }
 
@@ -188,50 +189,50 @@ impl Version {
     /// Whether measurement sums are scaled so that all counts fit for any number of agencies. Up to version 8, large
     /// counts were clamped (`release/headroom.rs`).
     #[must_use]
-    pub fn makes_room(self) -> bool {
-        self >= Self::WITH_ROOM
+    pub fn has_headroom(self) -> bool {
+        self >= Self::WITH_HEADROOM
     }
 
     /// Whether a query's sensitivity is bounded jointly over its tables. Up to version 9, the per-table bounds were
     /// added.
     #[must_use]
     pub fn bounds_rows_together(self) -> bool {
-        self >= Self::WITH_DAYS
+        self >= Self::WITH_DATES
     }
 
     /// Whether every agency draws at random which rows of a person count. Up to version 9 older software takes the first in
     /// its table.
     #[must_use]
     pub fn draws_rows_of_persons(self) -> bool {
-        self >= Self::WITH_DAYS
+        self >= Self::WITH_DATES
     }
 
     /// Returns the privacy accountant. Up to version 10 it used only the Renyi divergence, which needs a tenth more
     /// noise for the same guarantee.
     #[must_use]
     pub fn accountant(self) -> Accountant {
-        if self >= Self::BY_LOSSES { Accountant::Losses } else { Accountant::Renyi }
+        if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
     }
 
     /// Whether held-out and training units are charged separately (parallel composition). Nodes then keep the table on
     /// which the split was first made. Up to version 11, a table could change during a job.
     #[must_use]
-    pub fn prices_parts_apart(self) -> bool {
+    pub fn composes_in_parallel(self) -> bool {
         self >= Self::TWELVE
     }
 
     /// Whether held-out records cannot affect any bit of training sums, nor training records any bit of evaluations. Up
     /// to version 10, the order of equal records could.
     #[must_use]
-    pub fn tells_parts_apart(self) -> bool {
-        self >= Self::BY_LOSSES
+    pub fn isolates_holdout(self) -> bool {
+        self >= Self::WITH_LOSS_ACCOUNTANT
     }
 
     /// Whether evaluations count each person once if very many are held out. Up to version 10, a person weighed more
     /// the more the predictions for their records differed.
     #[must_use]
     pub fn counts_persons_once(self) -> bool {
-        self >= Self::BY_LOSSES
+        self >= Self::WITH_LOSS_ACCOUNTANT
     }
 
     /// Whether the thresholds tolerate at least one colluder, as a job's epsilon assumes. In version 1,
@@ -278,8 +279,8 @@ impl Version {
 
 /// The features introduced before version 12.
 const EARLIER: [(Version, &Feature); 5] = [
-    (Version::ASKING, &feature::QUESTIONS),
-    (Version::WITH_DAYS, &feature::DAYS),
+    (Version::WITH_QUERIES, &feature::QUERIES),
+    (Version::WITH_DATES, &feature::DATES),
     (Version::WITH_STUDY, &feature::STUDIES),
     (Version::WITH_GROUPS, &feature::GROUPS),
     (Version::WITH_NETWORK, &feature::NETWORKS),
@@ -290,7 +291,7 @@ pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'stati
     let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
     let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
     let all = EARLIER.into_iter().chain(twelve).chain(thirteen);
-    all.filter(move |(_, feature)| (feature.is_in)(spec))
+    all.filter(move |(_, feature)| (feature.is_used_by)(spec))
 }
 
 /// Returns the first of the job's features that need the highest version.
@@ -310,7 +311,7 @@ pub(crate) fn has_target(spec: &JobSpec) -> bool {
 }
 
 /// Whether the label is one-versus-rest.
-fn has_open_label(spec: &JobSpec) -> bool {
+fn is_one_versus_rest(spec: &JobSpec) -> bool {
     matches!(spec.data.label.values, LabelValues::Binary { negative: None, .. })
 }
 
@@ -329,24 +330,24 @@ mod tests {
     #[test]
     fn a_label_without_its_negative_value_needs_software_that_can_read_it() {
         let spec = JobSpec::from_toml(JOB).unwrap();
-        assert_eq!(Version::least_for(&spec), Version(1));
-        assert!(Version::if_outdated(&spec).contains("protect less"));
+        assert_eq!(Version::minimum_for(&spec), Version(1));
+        assert!(Version::outdated_message(&spec).contains("protect less"));
         let open = JobSpec::from_toml(&JOB.replace(", negative = \"0\"", "")).unwrap();
-        assert_eq!(Version::least_for(&open), Version(3));
-        assert!(Version::if_outdated(&open).contains("negative"));
+        assert_eq!(Version::minimum_for(&open), Version(3));
+        assert!(Version::outdated_message(&open).contains("negative"));
     }
 
     #[test]
     fn only_jobs_that_compare_groups_need_the_version_that_can() {
         let fair = crate::fairness::tests::job("");
         let spec = fair.spec();
-        assert_eq!((Version::least_for(spec), Version::WITH_GROUPS.number()), (Version(7), 7));
-        let newest = |goes_on| Version::known_for(spec, &[1000; 5], goes_on, 10);
+        assert_eq!((Version::minimum_for(spec), Version::WITH_GROUPS.number()), (Version(7), 7));
+        let newest = |is_continuation| Version::known_for(spec, &[1000; 5], is_continuation, 10);
         assert_eq!([newest(false), newest(true)], [Version(8); 2]);
         assert!(
             !Version(7).explains_clipped_gradients() && newest(false).explains_clipped_gradients()
         );
-        assert!(Version::if_outdated(spec).contains("groups"));
+        assert!(Version::outdated_message(spec).contains("groups"));
         let older = crate::Manifest { version: 6, ..fair.manifest().clone() };
         let error = older.validate().unwrap_err().to_string();
         assert!(error.contains("version 6 of the manifest knows no groups"), "{error}");
@@ -358,23 +359,23 @@ mod tests {
     fn jobs_with_a_target_epsilon_have_the_version_that_counts_by_losses() {
         let version = |text: &str, known| {
             let spec = JobSpec::from_toml(text).unwrap();
-            (Version::known_for(&spec, &[1000; 5], false, known).0, Version::least_for(&spec).0)
+            (Version::known_for(&spec, &[1000; 5], false, known).0, Version::minimum_for(&spec).0)
         };
         assert_eq!([10, 11].map(|known| version(JOB, known)), [(3, 1), (11, 1)]);
         let given = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
         let exact = JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
         assert_eq!([given, exact].map(|text| version(&text, 11)), [(3, 1); 2]);
         assert_eq!(Version(10).accountant(), Accountant::Renyi);
-        assert_eq!(Version::BY_LOSSES.accountant(), Accountant::Losses);
+        assert_eq!(Version::WITH_LOSS_ACCOUNTANT.accountant(), Accountant::Losses);
     }
 
     #[test]
     fn only_jobs_that_bring_a_network_need_the_version_that_knows_them() {
         let job = crate::plan::tests::job(crate::family::graph::tests::TABLE);
         let spec = job.spec();
-        assert_eq!((Version::least_for(spec), Version::WITH_NETWORK.number()), (Version(8), 8));
+        assert_eq!((Version::minimum_for(spec), Version::WITH_NETWORK.number()), (Version(8), 8));
         assert_eq!(Version::known_for(spec, &[1000; 5], false, 10), Version::WITH_NETWORK);
-        assert!(Version::if_outdated(spec).contains("custom networks"));
+        assert!(Version::outdated_message(spec).contains("custom networks"));
         let older = crate::Manifest { version: 7, ..job.manifest().clone() };
         let error = older.validate().unwrap_err().to_string();
         let wanted = "model.family: version 7 of the manifest knows no networks that a job brings";

@@ -8,62 +8,62 @@ use crate::family::trees::Method;
 /// Every feature that version 13 introduced.
 pub(super) static ALL: &[Feature] = &[
     Feature {
-        is_in: |spec| spec.analysis().is_some(),
+        is_used_by: |spec| spec.analysis().is_some(),
         field: "query.analysis",
-        what: "statistical analyses",
-        lacks: "the installed version answers only SQL queries",
+        name: "statistical analyses",
+        outdated_message: "the installed version answers only SQL queries",
     },
     Feature {
-        is_in: |spec| {
+        is_used_by: |spec| {
             spec.model.family().forest().is_some_and(|trees| trees.method != Method::Random)
         },
         field: "model.method",
-        what: "greedy or centred trees",
-        lacks: "the installed version supports only trees with random splits; set model.method = \"random\" to continue without an update",
+        name: "greedy or centred trees",
+        outdated_message: "the installed version supports only trees with random splits; set model.method = \"random\" to continue without an update",
     },
     Feature {
-        is_in: |spec| spec.query.as_ref().is_some_and(|query| query.has_weighted_figures()),
+        is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.has_weighted_figures()),
         field: "query.answer",
-        what: "weighted sums and means",
-        lacks: "the installed version supports neither SUM(w * x) nor WEIGHTED_AVG",
+        name: "weighted sums and means",
+        outdated_message: "the installed version supports neither SUM(w * x) nor WEIGHTED_AVG",
     },
     Feature {
-        is_in: |spec| spec.training.calibration_rounds > 0,
+        is_used_by: |spec| spec.training.calibration_rounds > 0,
         field: "training.calibration_rounds",
-        what: "calibration rounds",
-        lacks: "the installed version cannot recalibrate a model; set training.calibration_rounds = 0 to continue without an update",
+        name: "calibration rounds",
+        outdated_message: "the installed version cannot recalibrate a model; set training.calibration_rounds = 0 to continue without an update",
     },
     Feature {
-        is_in: |spec| spec.data.bounds_from == BoundsFrom::Table,
+        is_used_by: |spec| spec.data.bounds_from == BoundsFrom::Table,
         field: "data.bounds_from",
-        what: "bounds that were read from a table",
-        lacks: "the installed version cannot warn of bounds that were read from a table; put in public bounds and values, \
+        name: "bounds that were read from a table",
+        outdated_message: "the installed version cannot warn of bounds that were read from a table; put in public bounds and values, \
          and delete data.bounds_from, to continue without an update",
     },
     Feature {
-        is_in: |spec| spec.data.text.as_ref().is_some_and(|text| text.conversation.is_some()),
+        is_used_by: |spec| spec.data.text.as_ref().is_some_and(|text| text.conversation.is_some()),
         field: "data.text.conversation",
-        what: "conversations",
-        lacks: "the installed version cannot read conversations",
+        name: "conversations",
+        outdated_message: "the installed version cannot read conversations",
     },
     Feature {
-        is_in: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_own_separator),
+        is_used_by: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_own_separator),
         field: "data.text.end",
-        what: "a chosen token between whole texts",
-        lacks: "the installed version would end texts with a different token than the base expects; delete data.text.end to \
+        name: "a chosen token between whole texts",
+        outdated_message: "the installed version would end texts with a different token than the base expects; delete data.text.end to \
          continue without an update",
     },
     Feature {
-        is_in: |spec| matches!(spec.model, ModelSpec::Transformers(_)),
+        is_used_by: |spec| matches!(spec.model, ModelSpec::Transformers(_)),
         field: "model.family",
-        what: "models for the transformers trainer",
-        lacks: "the installed version has no transformers trainer",
+        name: "models for the transformers trainer",
+        outdated_message: "the installed version has no transformers trainer",
     },
     Feature {
-        is_in: |spec| matches!(&spec.model, ModelSpec::Pretrained(model) if model.has_long_texts(&spec.data)),
+        is_used_by: |spec| matches!(&spec.model, ModelSpec::Pretrained(model) if model.has_long_texts(&spec.data)),
         field: "data.text.context",
-        what: "a context of this length with a vocabulary of this size",
-        lacks: "the installed version refuses a context of this length with this base; lower data.text.context to continue \
+        name: "a context of this length with a vocabulary of this size",
+        outdated_message: "the installed version refuses a context of this length with this base; lower data.text.context to continue \
          without an update",
     },
 ];

@@ -8,93 +8,97 @@ use crate::spec::{JobSpec, ModelSpec, TextSpec};
 use super::feature::Feature;
 
 /// Maximum number of model inputs before version 12.
-const INPUTS: usize = 100_000;
+const MAX_INPUTS_BEFORE_12: usize = 100_000;
 
 /// Every feature that version 12 introduced.
 pub(super) static ALL: [Feature; 13] = [
     Feature {
-        is_in: |spec| spec.project.is_some(),
+        is_used_by: |spec| spec.project.is_some(),
         field: "project",
-        what: "projects",
-        lacks: "the installed version does not support projects",
+        name: "projects",
+        outdated_message: "the installed version does not support projects",
     },
     Feature {
-        is_in: |spec| spec.model.family().forest().is_some(),
+        is_used_by: |spec| spec.model.family().forest().is_some(),
         field: "model.family",
-        what: "trees",
-        lacks: "the installed version cannot train trees",
+        name: "trees",
+        outdated_message: "the installed version cannot train trees",
     },
     Feature {
-        is_in: |spec| spec.data.label.is_number(),
+        is_used_by: |spec| spec.data.label.is_number(),
         field: "data.label",
-        what: "labels that are numbers or counts",
-        lacks: "the installed version cannot learn labels that are numbers or counts",
+        name: "labels that are numbers or counts",
+        outdated_message: "the installed version cannot learn labels that are numbers or counts",
     },
     Feature {
-        is_in: |spec| !spec.data.label.class_weights.is_empty(),
+        is_used_by: |spec| !spec.data.label.class_weights.is_empty(),
         field: "data.label.class_weights",
-        what: "class weights",
-        lacks: "the installed version does not support class weights; leave out class_weights to continue without an update",
+        name: "class weights",
+        outdated_message: "the installed version does not support class weights; leave out class_weights to continue without an update",
     },
     Feature {
-        is_in: |spec| matches!(spec.model, ModelSpec::Pretrained(_)),
+        is_used_by: |spec| matches!(spec.model, ModelSpec::Pretrained(_)),
         field: "model.family",
-        what: "pretrained language models",
-        lacks: "the installed version cannot tune pretrained language models",
+        name: "pretrained language models",
+        outdated_message: "the installed version cannot tune pretrained language models",
     },
     Feature {
-        is_in: |spec| spec.model.family().own_network().is_some_and(|own| own.base.is_some()),
+        is_used_by: |spec| {
+            spec.model.family().custom_network().is_some_and(|own| own.base.is_some())
+        },
         field: "model.base",
-        what: "networks that begin with trained weights",
-        lacks: "the installed version cannot start training from pretrained weights",
+        name: "networks that begin with trained weights",
+        outdated_message: "the installed version cannot start training from pretrained weights",
     },
     Feature {
-        is_in: |spec| spec.model.family().own_network().is_some_and(Graph::resizes_by_cubes),
+        is_used_by: |spec| {
+            spec.model.family().custom_network().is_some_and(Graph::uses_bicubic_resize)
+        },
         field: "model.steps",
-        what: "bicubic resizing",
-        lacks: "the installed version cannot do bicubic resizing; use `linear` to continue without an update",
+        name: "bicubic resizing",
+        outdated_message: "the installed version cannot do bicubic resizing; use `linear` to continue without an update",
     },
     Feature {
-        is_in: |spec| spec.data.input_width() > INPUTS,
+        is_used_by: |spec| spec.data.input_width() > MAX_INPUTS_BEFORE_12,
         field: "data.features",
-        what: "this many inputs",
-        lacks: "the installed version reads 100,000 numbers of a record at most",
+        name: "this many inputs",
+        outdated_message: "the installed version reads 100,000 numbers of a record at most",
     },
     Feature {
-        is_in: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if !model.kind.is_bert()),
+        is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if !model.kind.is_bert()),
         field: "model.kind",
-        what: "encoders of this kind",
-        lacks: "the installed version supports only BERT encoders",
+        name: "encoders of this kind",
+        outdated_message: "the installed version supports only BERT encoders",
     },
     Feature {
-        is_in: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.trains_head_alone()),
+        is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.trains_head_alone()),
         field: "model.lora.layers",
-        what: "heads without adapters",
-        lacks: "the installed version trains adapters on one block or more",
+        name: "heads without adapters",
+        outdated_message: "the installed version trains adapters on one block or more",
     },
     Feature {
-        is_in: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.origin.is_some()),
+        is_used_by: |spec| matches!(&spec.model, ModelSpec::Encoder(model) if model.origin.is_some()),
         field: "model.origin",
-        what: "names of bases",
-        lacks: "the installed version identifies base models only by hash; leave out model.origin to continue without an update",
+        name: "names of bases",
+        outdated_message: "the installed version identifies base models only by hash; leave out model.origin to continue without an update",
     },
     Feature {
-        is_in: |spec| spec.data.text.as_ref().is_some_and(|text| text.pair.is_some()),
+        is_used_by: |spec| spec.data.text.as_ref().is_some_and(|text| text.pair.is_some()),
         field: "data.text.pair",
-        what: "pairs of texts",
-        lacks: "the installed version cannot compare texts",
+        name: "pairs of texts",
+        outdated_message: "the installed version cannot compare texts",
     },
     Feature {
-        is_in: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_answers),
+        is_used_by: |spec| spec.data.text.as_ref().is_some_and(TextSpec::has_answers),
         field: "data.text.prompt",
-        what: "prompts",
-        lacks: "the installed version cannot learn answers to prompts",
+        name: "prompts",
+        outdated_message: "the installed version cannot learn answers to prompts",
     },
 ];
 
 /// Whether a private job splits its units into held-out and training parts. Such a job costs less under version 12, but
 /// also runs on older software. An agency as the unit is in every sum, so it has no split.
-pub(crate) fn has_parts(spec: &JobSpec) -> bool {
+pub(crate) fn has_holdout_split(spec: &JobSpec) -> bool {
     spec.privacy.mode.is_private() && spec.evaluation.is_some() && spec.unit() != Unit::Silo
 }
 
@@ -108,17 +112,22 @@ mod tests {
     fn a_job_of_a_project_needs_version_12_and_its_model_stays_there() {
         let plain = crate::plan::tests::job(JOB);
         let job = crate::plan::tests::job(&format!("project = \"cardio\"\n{JOB}"));
-        assert_eq!(Version::least_for(job.spec()), Version::TWELVE);
-        assert_eq!(Version::if_outdated(job.spec()), "the installed version does not support projects");
+        assert_eq!(Version::minimum_for(job.spec()), Version::TWELVE);
+        assert_eq!(
+            Version::outdated_message(job.spec()),
+            "the installed version does not support projects"
+        );
         let older = crate::Manifest { version: 11, ..job.manifest().clone() };
         assert!(older.validate().unwrap_err().to_string().contains("knows no projects"));
         let other = plain.spec().clone().in_project("other").unwrap();
         for next in [plain.spec(), &other] {
-            let error = crate::model::start::fits(job.manifest(), next).unwrap_err().to_string();
+            let error = crate::model::start::check_continuation(job.manifest(), next)
+                .unwrap_err()
+                .to_string();
             assert!(error.contains("stays in its project cardio"), "{error}");
         }
-        crate::model::start::fits(job.manifest(), job.spec()).unwrap();
-        crate::model::start::fits(plain.manifest(), job.spec()).unwrap();
+        crate::model::start::check_continuation(job.manifest(), job.spec()).unwrap();
+        crate::model::start::check_continuation(plain.manifest(), job.spec()).unwrap();
     }
 
     #[test]
@@ -137,8 +146,8 @@ mod tests {
             let job = crate::plan::tests::job(&JOB.replace(positive, label));
             let spec = job.spec();
             assert_eq!([11, 12].map(|version| known(spec, version)), [12; 2], "{label}");
-            assert_eq!(Version::least_for(spec), Version::TWELVE, "{label}");
-            assert!(Version::if_outdated(spec).starts_with("the installed version cannot"));
+            assert_eq!(Version::minimum_for(spec), Version::TWELVE, "{label}");
+            assert!(Version::outdated_message(spec).starts_with("the installed version cannot"));
             let older = crate::Manifest { version: 11, ..job.manifest().clone() };
             let error = older.validate().unwrap_err().to_string();
             assert!(error.contains(says), "{error}");

@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
     Calibration, Comparison, DEVIANCE, Mean, PredictionKind, SQUARED_ERROR,
 };
-use tributary_job::{Choice, Job, ModelState};
+use tributary_job::{Job, ModelSelection, ModelState};
 use tributary_render::chart::{Chart, Mark};
 use tributary_render::{Section, Table, Text};
 
 const TITLE: &str = "Calibration";
 
 /// Maximum number of biased classes that a warning names.
-const MAX_NAMED: usize = 3;
+const MAX_NAMED_CLASSES: usize = 3;
 
 /// The calibration of a classifier or regression model, as stored in its card.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -29,14 +29,15 @@ impl CardCalibration {
     /// From the published sums by round; `None` for models without a label, such as language models.
     pub(super) fn new(
         (job, state): (&Job, &ModelState),
-        choice: &Choice,
+        choice: &ModelSelection,
         sums: &[(u32, &[u8])],
     ) -> Option<Self> {
         let data = &job.spec().data;
         if !data.has_label() || data.is_language_model() {
             return None;
         }
-        let measures = |round| job.plan().operation(round).is_some_and(|o| o.operation.measures());
+        let measures =
+            |round| job.plan().operation(round).is_some_and(|o| o.operation.is_evaluation());
         let mut evaluations = sums.iter().filter(|(round, _)| measures(*round));
         let sum = choice.evaluation.and_then(|number| evaluations.nth(number as usize));
         let measured = sum.and_then(|(_, sum)| job.calibration(sum, &state.normalisation));
@@ -46,7 +47,7 @@ impl CardCalibration {
     /// The card's section.
     pub(super) fn section(&self) -> Section {
         match self {
-            Self::NotMeasured => Section::new(TITLE).say(Text::marked(
+            Self::NotMeasured => Section::new(TITLE).paragraph(Text::from_markdown(
                 "Calibration was not measured on the agencies' records: no round of `[evaluation]` measured the released \
                  model, or noise hid the result. Compare its predictions with known outcomes before you rely on them.",
             )),
@@ -54,7 +55,7 @@ impl CardCalibration {
                 let warnings = warnings(calibration).into_iter().map(|w| format!("Warning: {w}."));
                 let source = "From the evaluation round of the released model. Its counts carry noise if the job is \
                               private, and predictions are known only by their bin; the margins include both.";
-                describe(Section::new(TITLE).warn(warnings).say(source), calibration)
+                describe(Section::new(TITLE).warn(warnings).paragraph(source), calibration)
             }
         }
     }
@@ -82,8 +83,8 @@ pub fn warnings(calibration: &Calibration) -> Vec<String> {
     let mut biased: Vec<&Mean> = means.iter().filter(|mean| mean.is_biased).collect();
     biased.sort_by(|a, b| b.overall.gap().total_cmp(&a.overall.gap()));
     if !biased.is_empty() {
-        let named = biased.iter().take(MAX_NAMED).map(|mean| mean_in_words(*kind, mean));
-        let more = biased.len().checked_sub(MAX_NAMED).filter(|more| *more > 0);
+        let named = biased.iter().take(MAX_NAMED_CLASSES).map(|mean| format_mean(*kind, mean));
+        let more = biased.len().checked_sub(MAX_NAMED_CLASSES).filter(|more| *more > 0);
         let parts: Vec<_> = named.chain(more.map(|more| format!("and {more} more"))).collect();
         warnings.push(format!("the model is miscalibrated: on average {}", parts.join("; ")));
     } else if calibration.is_curve_off {
@@ -98,9 +99,9 @@ pub fn warnings(calibration: &Calibration) -> Vec<String> {
 
 /// A mean prediction beside the observed mean.
 #[must_use]
-pub fn mean_in_words(kind: PredictionKind, mean: &Mean) -> String {
+pub fn format_mean(kind: PredictionKind, mean: &Mean) -> String {
     let Comparison { predicted, observed, .. } = mean.overall;
-    let [predicted, observed] = [predicted, observed].map(|value| shown(kind, value));
+    let [predicted, observed] = [predicted, observed].map(|value| format_value(kind, value));
     format!("{predicted} predicted, {observed} observed ({})", mean.outcome)
 }
 
@@ -132,21 +133,23 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         }
         false => String::new(),
     };
-    let section = section.say(format!(
+    let section = section.paragraph(format!(
         "The model's {} is {:.4}. A constant prediction has {:.4} ({constant}). Lower is better.{noise}",
         loss_name(*kind),
         loss.model,
         loss.constant
     ));
     if curve.is_empty() {
-        return section.say("The mean prediction and a calibration curve were not measured.");
+        return section.paragraph("The mean prediction and a calibration curve were not measured.");
     }
     let row = |name: String, compared: &Comparison| {
         let Comparison { predicted, observed, margin, .. } = *compared;
-        [name].into_iter().chain([predicted, observed, margin].map(|value| shown(*kind, value)))
+        [name]
+            .into_iter()
+            .chain([predicted, observed, margin].map(|value| format_value(*kind, value)))
     };
     let table =
-        |title, first| Table::of_numbers(title, [first, "mean prediction", "observed", "margin"]);
+        |title, first| Table::new_numeric(title, [first, "mean prediction", "observed", "margin"]);
     let mean_rows = means.iter().map(|mean| row(mean.outcome.clone(), &mean.overall));
     let curve_rows = curve.iter().map(|group| row(format!("{:.0}", group.records), group));
     let grouped_by = match kind {
@@ -160,7 +163,7 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
     };
     section
         .table(table("Mean prediction", "outcome").rows(mean_rows))
-        .say(format!(
+        .paragraph(format!(
             "The calibration curve groups records by {grouped_by}. For a calibrated model the two differ by less than the \
              margin in 95 of 100 cases."
         ))
@@ -171,14 +174,14 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
 /// Observed against predicted, with the diagonal.
 fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
     let mut chart = Chart::new("Observed against predicted", "mean prediction");
-    chart.is_numbered = true;
+    chart.has_numeric_axis = true;
     let mark = |group: &Comparison, value| {
-        Mark::new(format!("predicted {}", shown(*kind, group.predicted)), value, 3)
+        Mark::new(format!("predicted {}", format_value(*kind, group.predicted)), value, 3)
     };
     let bound = |value: f64| if kind.is_probability() { value.clamp(0.0, 1.0) } else { value };
     let observed = |group: &Comparison| {
         let ends = (bound(group.observed - group.margin), bound(group.observed + group.margin));
-        (group.predicted, mark(group, group.observed).within("margin", ends))
+        (group.predicted, mark(group, group.observed).with_interval("margin", ends))
     };
     chart.line("observed", curve.iter().map(observed));
     let diagonal = curve.iter().map(|group| (group.predicted, mark(group, group.predicted)));
@@ -187,7 +190,7 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
 }
 
 /// A probability as a percentage, or an amount, with at least two or four significant digits.
-fn shown(kind: PredictionKind, value: f64) -> String {
+fn format_value(kind: PredictionKind, value: f64) -> String {
     let decimals = |value: f64, digits: i32| match value.is_normal() {
         true => (digits - 1 - value.abs().log10().floor() as i32).clamp(1, 9) as usize,
         false => 1,

@@ -1,17 +1,18 @@
 //! A model card's metrics with their confidence intervals, units and methods, taken from the evaluation of the released
 //! parameters.
 
-use super::amounts;
+use super::regression;
 use serde::{Deserialize, Serialize};
-use tributary_job::evaluation::{Interval, Keep, Metric, Rules, optimism};
-use tributary_job::{Choice, EvaluationPoint};
+use tributary_job::evaluation::{Interval, Keep, Metric, SelectionRules, optimism};
+use tributary_job::{EvaluationPoint, ModelSelection};
 use tributary_job::{Job, LabelScale, ModelState};
 
 /// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a figure.
-const NUMBERS: &str = "mean_squared_error";
+const MEAN_SQUARED_ERROR: &str = "mean_squared_error";
 
 /// All metric names under which a loss can appear.
-const LOSSES: [&str; 4] = ["log_loss", "bits_per_token", NUMBERS, amounts::MEAN_DEVIANCE];
+const LOSSES: [&str; 4] =
+    ["log_loss", "bits_per_token", MEAN_SQUARED_ERROR, regression::MEAN_DEVIANCE];
 
 /// A model's metrics on the agencies' held-out records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -57,27 +58,27 @@ pub struct Figure {
 /// Returns the metrics of the released parameters, or of the latest evaluation if none measured them.
 pub(super) fn quality(
     (job, state): (&Job, &ModelState),
-    choice: &Choice,
+    choice: &ModelSelection,
     evaluations: &[EvaluationPoint],
 ) -> Option<Quality> {
     let chosen = choice.evaluation.and_then(|e| evaluations.get(e as usize));
     let point = chosen.or(evaluations.last())?;
-    let (alone, among) = (point.measured?, point.among_all?);
+    let (pointwise, simultaneous) = (point.measured?, point.among_all?);
     let data = &job.spec().data;
     let (language_model, numbers) = (data.is_language_model(), data.learns_numbers());
-    let losses = (alone.log_loss, among.log_loss);
-    let scale = LabelScale::of(data, &state.normalisation);
-    let of_amounts = amounts::figures((job.spec(), state), (&alone, &among));
+    let losses = (pointwise.log_loss, simultaneous.log_loss);
+    let scale = LabelScale::from_data(data, &state.normalisation);
+    let regression_figures = regression::figures((job.spec(), state), (&pointwise, &simultaneous));
     let loss = match language_model {
         true => figure(
             "bits_per_token",
             "bits a token, a window's mean counted up to 11.5",
             "largest variance of a window's loss with this mean (Bhatia and Davis 2000), as if its tokens \
              were one draw, and the noise: wide",
-            (bits(&losses.0), bits(&losses.1)),
+            (nats_to_bits(&losses.0), nats_to_bits(&losses.1)),
         ),
         false if numbers => figure(
-            NUMBERS,
+            MEAN_SQUARED_ERROR,
             "squares of the scaled numbers, a record's mean counted up to 8",
             "largest variance of an error between 0 and 8 with this mean (Bhatia and Davis 2000), and the \
              noise: wide",
@@ -97,41 +98,44 @@ pub(super) fn quality(
         figure("perplexity", "tokens that are as probable as the right one", method, both)
     });
     let unit = if language_model { "share of tokens" } else { "share of records" };
-    let accuracy = alone.accuracy.zip(among.accuracy).map(|both| {
+    let accuracy = pointwise.accuracy.zip(simultaneous.accuracy).map(|both| {
         let method =
             "binomial with two records added each way (Agresti and Coull 1998), and the noise";
         figure("accuracy", unit, method, both)
     });
-    let auc = alone.auc.zip(among.auc).map(|both| {
+    let auc = pointwise.auc.zip(simultaneous.auc).map(|both| {
         let method = "Hanley and McNeil 1982, and the noise by first order; from binned scores";
         figure("auc", "probability", method, both)
     });
-    let calibration = alone.calibration_error.zip(among.calibration_error).map(|both| {
+    let calibration = pointwise.calibration_error.zip(simultaneous.calibration_error).map(|both| {
         let method = "all that noise and the choice of records can do to it (triangle inequality); a lower \
                       end of 0 means that nothing but noise may be seen";
         figure("calibration_error", "probability", method, both)
     });
     let figures: Vec<Figure> = match &scale {
-        Some(_) => of_amounts,
+        Some(_) => regression_figures,
         None => {
             [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
         }
     };
-    let optimism = job.plan().rules.filter(|rules| decides(rules, choice)).and_then(|rules| {
-        let measured = match rules.metric {
-            Metric::LogLoss => figures.iter().find(|figure| LOSSES.contains(&figure.name.as_str())),
-            metric => figures.iter().find(|figure| figure.name == metric.name()),
-        };
-        let Figure { name, interval, .. } = measured?;
-        // Half the interval is 1.96 deviations, unless it was cut at an end.
-        let half = (interval.high - interval.value).max(interval.value - interval.low);
-        Some((name.clone(), optimism(half / 1.96, choice.readings)))
-    });
+    let optimism =
+        job.plan().rules.filter(|rules| influences_selection(rules, choice)).and_then(|rules| {
+            let measured = match rules.metric {
+                Metric::LogLoss => {
+                    figures.iter().find(|figure| LOSSES.contains(&figure.name.as_str()))
+                }
+                metric => figures.iter().find(|figure| figure.name == metric.name()),
+            };
+            let Figure { name, interval, .. } = measured?;
+            // Half the interval is 1.96 deviations, unless it was cut at an end.
+            let half = (interval.high - interval.value).max(interval.value - interval.low);
+            Some((name.clone(), optimism(half / 1.96, choice.readings)))
+        });
     let source = job.evaluation_source()?;
     Some(Quality {
         measured_after: point.trained,
         of_released: chosen.is_some(),
-        records: alone.records,
+        records: pointwise.records,
         noise: source.sigma,
         readings: choice.readings,
         figures,
@@ -150,7 +154,7 @@ pub(super) fn figure(
 }
 
 /// Converts nats to bits.
-pub(super) fn bits(nats: &Interval) -> Interval {
+pub(super) fn nats_to_bits(nats: &Interval) -> Interval {
     let bits = |nats: f64| nats / std::f64::consts::LN_2;
     Interval { value: bits(nats.value), low: bits(nats.low), high: bits(nats.high) }
 }
@@ -161,6 +165,6 @@ fn perplexity(nats: &Interval) -> Interval {
 }
 
 /// Whether evaluations influenced model selection or early stopping.
-fn decides(rules: &Rules, choice: &Choice) -> bool {
+fn influences_selection(rules: &SelectionRules, choice: &ModelSelection) -> bool {
     choice.readings > 1 && (rules.keep == Keep::Best || rules.patience.is_some())
 }

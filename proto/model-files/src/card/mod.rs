@@ -5,12 +5,12 @@
 //! evaluation sums, so it can be reproduced from the job's evidence. This module is independent of training and of the
 //! round protocol.
 
-mod amounts;
 mod base;
 pub mod calibration;
 mod difference;
 pub mod fairness;
 mod figures;
+mod regression;
 mod text;
 
 use std::collections::BTreeSet;
@@ -188,7 +188,7 @@ impl ModelCard {
     ///
     /// # Errors
     /// From the accountant.
-    pub fn of<'a>(
+    pub fn from_state<'a>(
         job: &Job,
         state: &ModelState,
         sums: impl IntoIterator<Item = (u32, &'a [u8])>,
@@ -209,7 +209,7 @@ impl ModelCard {
             warning: None,
             model: Model {
                 family: spec.model.family().name().to_owned(),
-                parameters: plan.whole().total() as u64,
+                parameters: plan.full_layout().total() as u64,
                 personal: plan.personal_names(),
                 inputs: inputs(spec),
                 label: label(spec),
@@ -223,13 +223,13 @@ impl ModelCard {
                 rounds_planned: plan.schedule.training,
                 secure_rounds: state.completed,
                 stopped_early: choice.stopped,
-                choice: text::choice(plan, &choice),
+                choice: text::describe_choice(plan, &choice),
                 from_job: manifest.start.as_ref().map(|start| start.job.clone()),
             },
             quality: figures::quality((job, state), &choice, &evaluations),
             calibration: CardCalibration::new((job, state), &choice, &sums),
             evaluations,
-            fairness: Fairness::of_card(job, state),
+            fairness: Fairness::for_card(job, state),
             privacy: privacy(job)?,
             silos: Silos {
                 agencies: manifest.roster.len() as u32,
@@ -243,7 +243,7 @@ impl ModelCard {
 
     /// Adds the fairness details that only the aggregator can supply. Has no effect if the job does not compare groups.
     #[must_use]
-    pub fn with_stated(self, stated: Option<Fairness>) -> Self {
+    pub fn with_stated_fairness(self, stated: Option<Fairness>) -> Self {
         let fairness = self.fairness.map(|found| found.with_stated(stated.unwrap_or_default()));
         Self { fairness, ..self }
     }
@@ -251,7 +251,7 @@ impl ModelCard {
     /// Adds the terms, markings and withdrawals of the model's datasets.
     #[must_use]
     pub fn with_lineage(self, lineage: &Lineage) -> Self {
-        let uses = || lineage.in_model().map(|(_, used)| used);
+        let uses = || lineage.datasets_in_model().map(|(_, used)| used);
         let markings: BTreeSet<&str> = uses().flat_map(|used| used.markings()).collect();
         // A dataset of this job is often one of an earlier job, too.
         let withdrawn: BTreeSet<String> =
@@ -285,13 +285,13 @@ impl ModelCard {
     ///
     /// # Errors
     /// As [`Self::to_json`], or [`ExportError::Io`].
-    pub fn write(&self, beside: &Path) -> Result<PathBuf, ExportError> {
+    pub fn write(&self, model_path: &Path) -> Result<PathBuf, ExportError> {
         for (name, text) in self.files()? {
-            let path = beside.with_file_name(name);
+            let path = model_path.with_file_name(name);
             tributary_files::replace(&path, text.as_bytes(), None)
                 .map_err(ExportError::io(&path))?;
         }
-        Ok(beside.with_file_name(MARKDOWN))
+        Ok(model_path.with_file_name(MARKDOWN))
     }
 }
 
@@ -325,7 +325,7 @@ fn label(spec: &JobSpec) -> String {
 }
 
 fn target(spec: &JobSpec) -> Option<Target> {
-    spec.model.family().own_network().and_then(|network| network.target)
+    spec.model.family().custom_network().and_then(|network| network.target)
 }
 
 fn privacy(job: &Job) -> Result<Privacy, PlanError> {
@@ -337,7 +337,7 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
     let compares = Operation::ALL.into_iter().filter(|kind| kind.compares_groups());
     Ok(Privacy {
         mode: spec.privacy.mode.name().to_owned(),
-        promise: spec.privacy.mode.promise().to_owned(),
+        promise: spec.privacy.mode.guarantee().to_owned(),
         unit: unit(spec.privacy.mode, spec.data.person_column.is_some()).to_owned(),
         epsilon: plan.epsilon()?.map(|e| e.epsilon),
         delta: spec.privacy.delta,

@@ -80,7 +80,7 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
         state = job.apply(&state, &sum, 5).unwrap();
     }
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
-    ModelCard::of(&job, &state, sums).unwrap()
+    ModelCard::from_state(&job, &state, sums).unwrap()
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn tensors_that_stay_at_the_agencies_are_named() {
 fn a_model_that_went_on_from_anothers_says_that_its_epsilon_is_not_all() {
     let start = Start { job: "ab".repeat(32), state_hash: "cd".repeat(32) };
     let job = Job::new(Manifest { start: Some(start), ..manifest(JOB) }).unwrap();
-    let card = ModelCard::of(&job, &job.initial_state(), []).unwrap();
+    let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     let page = card.to_string();
     let other = "ab".repeat(32);
     for part in [format!("| went on from | the model of job `{other}` |"), "add up".to_owned()] {

@@ -2,26 +2,26 @@
 
 use std::fmt;
 
-use tributary_job::evaluation::{Interval, Keep, Measured, SQUARED_ERROR};
-use tributary_job::{Choice, EvaluationPoint, Plan};
-use tributary_render::{Section, Table, Text, literal};
+use tributary_job::evaluation::{EvaluationMetrics, Interval, Keep, SQUARED_ERROR};
+use tributary_job::{EvaluationPoint, ModelSelection, Plan};
+use tributary_render::{Section, Table, Text, escape_markdown};
 
-use super::figures::bits;
+use super::figures::nats_to_bits;
 use super::{CardCalibration, Fairness, Figure, ModelCard, Origin, Quality};
 
 /// Formats an evaluation's metric cells; `None` if the evaluation has no usable result.
-type Cells = fn(&Measured) -> Option<Vec<String>>;
+type CellFormatter = fn(&EvaluationMetrics) -> Option<Vec<String>>;
 
 /// Column heading for the error of regression and count models.
-const OFF: &str = "mean absolute error, in standard deviations of the label";
+const ABSOLUTE_ERROR_HEADING: &str = "mean absolute error, in standard deviations of the label";
 
 /// How the released parameters were chosen.
-pub(super) fn choice(plan: &Plan, choice: &Choice) -> String {
+pub(super) fn describe_choice(plan: &Plan, choice: &ModelSelection) -> String {
     let keeps = plan.rules.filter(|rules| rules.keep == Keep::Best);
     match (keeps, choice.evaluation) {
         (Some(rules), Some(evaluation)) => format!(
             "the best of the evaluations by {}, the {}; by noisy readings, so another may be as good",
-            rules.measure(),
+            rules.metric_name(),
             ordinal(evaluation + 1)
         ),
         (Some(_), None) => "the last state: no evaluation could be read".to_owned(),
@@ -45,25 +45,26 @@ impl ModelCard {
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
         let author = |title: &str, text: &Option<String>| {
-            Section::new(title).say(text.as_deref().unwrap_or("The job does not say."))
+            Section::new(title).paragraph(text.as_deref().unwrap_or("The job does not say."))
         };
         let unmeasured =
             "Not measured on the agencies' records, or nothing could be read under the noise.";
-        let quality = self.quality.as_ref().map(|quality| self.about_quality(quality));
+        let quality = self.quality.as_ref().map(|quality| self.quality_section(quality));
         let before = [
             author("Intended use", &self.intended_use),
             author("Limits", &self.limits),
-            self.about_model(),
-            quality.unwrap_or_else(|| Section::new("Quality").say(unmeasured)),
+            self.model_section(),
+            quality.unwrap_or_else(|| Section::new("Quality").paragraph(unmeasured)),
         ];
         let calibration = self.calibration.iter().map(CardCalibration::section);
-        let middle =
-            calibration.chain(self.curve()).chain(self.fairness.as_ref().map(Fairness::on_card));
-        let after = [self.about_privacy(), self.about_data(), recompute()];
+        let middle = calibration
+            .chain(self.evaluations_section())
+            .chain(self.fairness.as_ref().map(Fairness::card_section));
+        let after = [self.privacy_section(), self.data_section(), recompute_section()];
         before.into_iter().chain(middle).chain(after).collect()
     }
 
-    fn about_model(&self) -> Section {
+    fn model_section(&self) -> Section {
         let (model, training) = (&self.model, &self.training);
         let personal = match &model.personal[..] {
             [] => Text::default(),
@@ -79,20 +80,23 @@ impl ModelCard {
         );
         let from = training.from_job.as_ref().map(|job| format!("the model of job `{job}`"));
         let facts = [
-            ("family", Text::marked(format!("{}, {} parameters", model.family, model.parameters))),
+            (
+                "family",
+                Text::from_markdown(format!("{}, {} parameters", model.family, model.parameters)),
+            ),
             ("not in this file", personal),
             ("reads", Text::from(model.inputs.join(", "))),
             ("predicts", Text::from(&model.label)),
             ("trained", Text::from(trained)),
-            ("went on from", Text::marked(from.unwrap_or_default())),
-            ("chosen", Text::marked(&training.choice)),
-            ("job", Text::marked(format!("`{}`", self.job_hash))),
+            ("went on from", Text::from_markdown(from.unwrap_or_default())),
+            ("chosen", Text::from_markdown(&training.choice)),
+            ("job", Text::from_markdown(format!("`{}`", self.job_hash))),
         ];
         let base = model.base.iter().flat_map(super::Base::facts);
         Section::new("The model").facts(facts.into_iter().chain(base))
     }
 
-    fn about_quality(&self, quality: &Quality) -> Section {
+    fn quality_section(&self, quality: &Quality) -> Section {
         let what = if self.model.tokens { "windows of text" } else { "records" };
         let about = format!(
             "On about {:.0} {what} of the agencies that no round of this job trained on, after {} training rounds. Every \
@@ -116,9 +120,9 @@ impl ModelCard {
         let headings: Vec<String> = headings.chain(["unit", "how"].map(str::to_owned)).collect();
         let row = |figure: &Figure| {
             let Figure { name, unit, interval, among_all, method } = figure;
-            let numbers = [name.clone(), format!("{:.4}", interval.value), range(interval)];
-            let cells = numbers.into_iter().chain(wide(&range(among_all)));
-            cells.chain([unit.clone(), method.clone()]).map(Text::marked).collect::<Vec<_>>()
+            let numbers = [name.clone(), format!("{:.4}", interval.value), format_range(interval)];
+            let cells = numbers.into_iter().chain(wide(&format_range(among_all)));
+            cells.chain([unit.clone(), method.clone()]).map(Text::from_markdown).collect::<Vec<_>>()
         };
         let mut planned = match several {
             true => format!(
@@ -134,39 +138,50 @@ impl ModelCard {
                  average."
             );
         }
-        let table = Table::of_words("Quality of the model", headings);
+        let table = Table::new_text("Quality of the model", headings);
         Section::new("Quality")
-            .say(about)
-            .say(personal)
-            .say(Text::marked(older))
+            .paragraph(about)
+            .paragraph(personal)
+            .paragraph(Text::from_markdown(older))
             .table(table.rows(quality.figures.iter().map(row)))
-            .say(Text::marked(planned))
+            .paragraph(Text::from_markdown(planned))
     }
 
     /// Returns the headings and cell formatter of the evaluations table.
-    fn curve_of(&self) -> (&'static [&'static str], Cells) {
+    fn evaluation_columns(&self) -> (&'static [&'static str], CellFormatter) {
         let mut measured = self.evaluations.iter().filter_map(|point| point.measured.as_ref());
         if self.model.target.is_some() {
-            return (&["records", SQUARED_ERROR], |m| Some(vec![within(&m.log_loss)]));
+            return (&["records", SQUARED_ERROR], |m| Some(vec![format_with_margin(&m.log_loss)]));
         }
         if measured.any(|m| m.misses.is_some()) {
-            return (&["records", "share explained", OFF], |m| {
-                Some(vec![or_nothing(m.misses?.explained), within(&m.misses?.absolute)])
+            return (&["records", "share explained", ABSOLUTE_ERROR_HEADING], |m| {
+                Some(vec![
+                    format_optional(m.misses?.explained),
+                    format_with_margin(&m.misses?.absolute),
+                ])
             });
         }
         match self.model.tokens {
             true => (&["windows", "accuracy", "bits a token", "AUC"], |m| {
-                Some(vec![or_nothing(m.accuracy), within(&bits(&m.log_loss)), or_nothing(m.auc)])
+                Some(vec![
+                    format_optional(m.accuracy),
+                    format_with_margin(&nats_to_bits(&m.log_loss)),
+                    format_optional(m.auc),
+                ])
             }),
             false => (&["records", "accuracy", "log loss, nats", "AUC"], |m| {
-                Some(vec![or_nothing(m.accuracy), within(&m.log_loss), or_nothing(m.auc)])
+                Some(vec![
+                    format_optional(m.accuracy),
+                    format_with_margin(&m.log_loss),
+                    format_optional(m.auc),
+                ])
             }),
         }
     }
 
     /// Returns the table of all evaluations; `None` if there are fewer than two.
-    fn curve(&self) -> Option<Section> {
-        let (headings, figures) = self.curve_of();
+    fn evaluations_section(&self) -> Option<Section> {
+        let (headings, figures) = self.evaluation_columns();
         let row = |point: &EvaluationPoint| {
             let found = point.measured.as_ref().and_then(|m| Some((m.records, figures(m)?)));
             let cells = match found {
@@ -178,19 +193,22 @@ impl ModelCard {
             [point.trained.to_string()].into_iter().chain(cells).collect::<Vec<String>>()
         };
         let headings = ["after training round"].iter().chain(headings).copied();
-        let table = Table::of_numbers("Evaluations over rounds", headings);
+        let table = Table::new_numeric("Evaluations over rounds", headings);
         let section = Section::new("Evaluations over rounds");
         (self.evaluations.len() > 1)
             .then(|| section.table(table.rows(self.evaluations.iter().map(row))))
     }
 
-    fn about_privacy(&self) -> Section {
+    fn privacy_section(&self) -> Section {
         let privacy = &self.privacy;
         let section = Section::new("Privacy")
-            .say(Text::marked(format!("Mode `{}`: {}.", privacy.mode, privacy.promise)))
+            .paragraph(Text::from_markdown(format!(
+                "Mode `{}`: {}.",
+                privacy.mode, privacy.promise
+            )))
             .warn(&privacy.not_covered);
         let Some(epsilon) = privacy.epsilon else {
-            return section.say(Text::strong("No differential privacy."));
+            return section.paragraph(Text::strong("No differential privacy."));
         };
         let [statistics, training, evaluation] = privacy.releases;
         let groups = match privacy.comparisons {
@@ -210,10 +228,12 @@ impl ModelCard {
                  released counts as well, and the costs add up."
             )
         });
-        section.say(Text::marked(cost)).say(Text::marked(before.unwrap_or_default()))
+        section
+            .paragraph(Text::from_markdown(cost))
+            .paragraph(Text::from_markdown(before.unwrap_or_default()))
     }
 
-    fn about_data(&self) -> Section {
+    fn data_section(&self) -> Section {
         let silos = &self.silos;
         let least = match silos.min_survivors {
             0 => String::new(),
@@ -227,11 +247,12 @@ impl ModelCard {
             "{} agencies with {} declared records together{least}.{unnamed}",
             silos.agencies, silos.declared_records
         );
-        let table = Table::of_numbers("Agencies", ["agency", "declared records"]);
+        let table = Table::new_numeric("Agencies", ["agency", "declared records"]);
         let rows = silos.named.iter().map(|(name, records)| [name.clone(), records.to_string()]);
-        let section = Section::new("Data").say(Text::marked(about)).table(table.rows(rows));
+        let section =
+            Section::new("Data").paragraph(Text::from_markdown(about)).table(table.rows(rows));
         let Some(Origin { terms, markings, withdrawn }) = &self.origin else { return section };
-        let terms = match terms.words() {
+        let terms = match terms.describe() {
             none if none.is_empty() => none,
             words => format!("The terms of these data hold for the model, too: {words}."),
         };
@@ -244,37 +265,37 @@ impl ModelCard {
             days => format!(
                 "**Data that the model has seen were withdrawn** ({}). No further job uses them; to be without them a model has \
                  to be trained again.",
-                literal(&days.join(", "))
+                escape_markdown(&days.join(", "))
             ),
         };
-        section.say(terms).say(marked).say(Text::marked(gone))
+        section.paragraph(terms).paragraph(marked).paragraph(Text::from_markdown(gone))
     }
 }
 
-fn recompute() -> Section {
+fn recompute_section() -> Section {
     Section::new("Recompute")
-        .say(Text::marked(format!(
+        .paragraph(Text::from_markdown(format!(
             "Every figure here follows from the job's evidence (`aggregator job export`): manifest, signed record and published \
              sums. With `model.safetensors` and `{}` in the folder of the evidence",
             super::JSON
         )))
         .command("simulate verify --run EVIDENCE")
-        .say(
+        .paragraph(
             "recomputes every state from the sums, which evaluation was best and whether the job was over, and compares the \
              model and this card with it. Compare the job's hash with the one that the agencies approved.",
         )
 }
 
-fn or_nothing(interval: Option<Interval>) -> String {
-    interval.map(|interval| within(&interval)).unwrap_or_default()
+fn format_optional(interval: Option<Interval>) -> String {
+    interval.map(|interval| format_with_margin(&interval)).unwrap_or_default()
 }
 
-fn range(interval: &Interval) -> String {
+fn format_range(interval: &Interval) -> String {
     format!("{:.4} to {:.4}", interval.low, interval.high)
 }
 
 /// Formats an estimate with its margin of error.
-pub(super) fn within(interval: &Interval) -> String {
+pub(super) fn format_with_margin(interval: &Interval) -> String {
     let half = (interval.high - interval.value).max(interval.value - interval.low);
     format!("{:.4} ± {half:.4}", interval.value)
 }

@@ -14,8 +14,9 @@ const MODEL: &str = "model";
 
 /// Builds the bill of materials from the model file's SHA-256 digest and the release time.
 pub(super) fn document(lineage: &Lineage, card: &ModelCard, model: &str, at: &str) -> Value {
-    let datasets: Vec<String> = lineage.in_model().map(|(job, used)| used.address(job)).collect();
-    let components = lineage.in_model().map(|(job, used)| dataset(job, used));
+    let datasets: Vec<String> =
+        lineage.datasets_in_model().map(|(job, used)| used.address(job)).collect();
+    let components = lineage.datasets_in_model().map(|(job, used)| dataset(job, used));
     json!({
         "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
         "bomFormat": "CycloneDX",
@@ -41,7 +42,7 @@ fn component(lineage: &Lineage, card: &ModelCard, model: &str, datasets: &[Strin
         })
     });
     let earlier: Vec<Value> = earlier.collect();
-    let terms = lineage.terms.words();
+    let terms = lineage.terms.describe();
     let mut out = json!({
         "type": "machine-learning-model",
         "bom-ref": MODEL,
@@ -51,14 +52,14 @@ fn component(lineage: &Lineage, card: &ModelCard, model: &str, datasets: &[Strin
         "hashes": [{"alg": "SHA-256", "content": model}],
         "modelCard": model_card(card, datasets),
     });
-    put(&mut out, "licenses", license(&terms), !terms.is_empty());
-    put(&mut out, "pedigree", json!({"ancestors": earlier}), !earlier.is_empty());
+    insert_if(&mut out, "licenses", license(&terms), !terms.is_empty());
+    insert_if(&mut out, "pedigree", json!({"ancestors": earlier}), !earlier.is_empty());
     out
 }
 
 fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
-    let learns_itself = card.model.tokens || card.model.target == Some(Target::Inputs);
-    let approach = if learns_itself { "self-supervised" } else { "supervised" };
+    let is_self_supervised = card.model.tokens || card.model.target == Some(Target::Inputs);
+    let approach = if is_self_supervised { "self-supervised" } else { "supervised" };
     let refs: Vec<Value> = datasets.iter().map(|dataset| json!({"ref": dataset})).collect();
     let measured = card.quality.as_ref();
     let mut limits: Vec<&str> = card.limits.as_deref().into_iter().collect();
@@ -71,14 +72,24 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
             "mitigationStrategy": privacy(card),
         }],
     });
-    put(&mut considerations, "useCases", json!([card.intended_use]), card.intended_use.is_some());
-    put(&mut considerations, "technicalLimitations", json!(limits), !limits.is_empty());
+    insert_if(
+        &mut considerations,
+        "useCases",
+        json!([card.intended_use]),
+        card.intended_use.is_some(),
+    );
+    insert_if(&mut considerations, "technicalLimitations", json!(limits), !limits.is_empty());
     let assessments = card.fairness.as_ref().map(assessments).unwrap_or_default();
-    put(&mut considerations, "fairnessAssessments", json!(assessments), !assessments.is_empty());
+    insert_if(
+        &mut considerations,
+        "fairnessAssessments",
+        json!(assessments),
+        !assessments.is_empty(),
+    );
     // The format allows one interval, so use the simultaneous one, which is valid after model selection.
     let figures = measured.iter().flat_map(|quality| &quality.figures);
     let figures = figures.map(|figure| metric(&figure.name, &figure.among_all));
-    let by_group = card.fairness.as_ref().map(by_group).unwrap_or_default();
+    let by_group = card.fairness.as_ref().map(group_metrics).unwrap_or_default();
     let metrics: Vec<Value> = figures.chain(by_group).collect();
     let is_measured = measured.is_some() || !metrics.is_empty();
     let mut out = json!({
@@ -90,7 +101,12 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
         },
         "considerations": considerations,
     });
-    put(&mut out, "quantitativeAnalysis", json!({"performanceMetrics": metrics}), is_measured);
+    insert_if(
+        &mut out,
+        "quantitativeAnalysis",
+        json!({"performanceMetrics": metrics}),
+        is_measured,
+    );
     out
 }
 
@@ -102,13 +118,18 @@ fn metric(name: &str, interval: &Interval) -> Value {
 }
 
 /// Returns the metrics of every group.
-fn by_group(fairness: &Fairness) -> Vec<Value> {
+fn group_metrics(fairness: &Fairness) -> Vec<Value> {
     let columns = fairness.checked.iter().flat_map(|checked| &checked.figures);
     let groups = columns.flat_map(|of| of.groups.iter().map(move |group| (&of.column, group)));
     let of_group = groups.flat_map(|(column, group)| {
         group.figures.iter().map(move |(name, interval)| {
             let mut out = metric(name.name(), interval);
-            put(&mut out, "slice", json!(printable(&format!("{column}: {}", group.name))), true);
+            insert_if(
+                &mut out,
+                "slice",
+                json!(printable(&format!("{column}: {}", group.name))),
+                true,
+            );
             out
         })
     });
@@ -119,13 +140,15 @@ fn by_group(fairness: &Fairness) -> Vec<Value> {
 fn assessments(fairness: &Fairness) -> Vec<Value> {
     let mitigation = fairness.mitigation();
     let Some(checked) = &fairness.checked else {
-        return vec![json!({"harms": fairness.in_a_sentence(), "mitigationStrategy": mitigation})];
+        return vec![
+            json!({"harms": fairness.verdict_sentence(), "mitigationStrategy": mitigation}),
+        ];
     };
     let assessments = checked.lines.iter().zip(fairness.lines()).map(|(line, in_words)| {
         let mut out = json!({"harms": in_words.to_string(), "mitigationStrategy": mitigation});
         let groups = line.groups.as_ref().map(|(low, high)| format!("{low}, {high}"));
         let groups = printable(&format!("{}: {}", line.line.by, groups.unwrap_or_default()));
-        put(&mut out, "groupAtRisk", json!(groups), line.groups.is_some());
+        insert_if(&mut out, "groupAtRisk", json!(groups), line.groups.is_some());
         out
     });
     assessments.collect()
@@ -157,7 +180,7 @@ fn dataset(job: &Lineage, used: &DatasetUse) -> Value {
         facts.map(|(name, value)| json!({"name": format!("tributary:{name}"), "value": value}));
     let mut content = json!({"type": "dataset", "name": name, "governance": governance(used)});
     let marking = used.markings().join("; ");
-    put(&mut content, "classification", json!(marking), !marking.is_empty());
+    insert_if(&mut content, "classification", json!(marking), !marking.is_empty());
     let mut out = json!({
         "type": "data",
         "bom-ref": address,
@@ -165,25 +188,25 @@ fn dataset(job: &Lineage, used: &DatasetUse) -> Value {
         "data": [content],
         "properties": facts.collect::<Vec<_>>(),
     });
-    put(&mut out, "version", json!(used.versions.join(", ")), !used.versions.is_empty());
+    insert_if(&mut out, "version", json!(used.versions.join(", ")), !used.versions.is_empty());
     if let Some(DatasetCard { description, terms, .. }) = card {
-        put(&mut out, "description", json!(description), true);
-        put(&mut out, "licenses", license(&terms.words()), true);
+        insert_if(&mut out, "description", json!(description), true);
+        insert_if(&mut out, "licenses", license(&terms.describe()), true);
     }
-    let terms = used.together.as_ref().map(|all| all.terms.words()).unwrap_or_default();
-    put(&mut out, "licenses", license(&terms), !terms.is_empty());
+    let terms = used.together.as_ref().map(|all| all.terms.describe()).unwrap_or_default();
+    insert_if(&mut out, "licenses", license(&terms), !terms.is_empty());
     out
 }
 
 fn governance(used: &DatasetUse) -> Value {
-    let who = match &used.together {
+    let custodian = match &used.together {
         Some(all) => format!("{} agencies that the job lets nobody name", all.agencies),
         None => used.agency.clone(),
     };
-    let mut out = json!({"custodians": [{"organization": {"name": who}}]});
+    let mut out = json!({"custodians": [{"organization": {"name": custodian}}]});
     if let Some(card) = &used.card {
         let contact = json!({"name": card.contact.name, "email": card.contact.email});
-        put(&mut out, "stewards", json!([{"contact": contact}]), true);
+        insert_if(&mut out, "stewards", json!([{"contact": contact}]), true);
     }
     out
 }
@@ -193,8 +216,8 @@ fn license(terms: &str) -> Value {
     json!([{"license": {"name": terms}}])
 }
 
-fn put(object: &mut Value, field: &str, value: Value, is_there: bool) {
-    let fields: Option<&mut Map<String, Value>> = object.as_object_mut().filter(|_| is_there);
+fn insert_if(object: &mut Value, field: &str, value: Value, condition: bool) {
+    let fields: Option<&mut Map<String, Value>> = object.as_object_mut().filter(|_| condition);
     if let Some(fields) = fields {
         fields.insert(field.to_owned(), value);
     }

@@ -10,7 +10,7 @@ use tributary_job::catalogue::card_digest;
 
 use super::in_toto::{self, Envelope};
 use super::signature::{self, Bundle};
-use super::{BOM, FILES, FORMAT, FORMS, IN_TOTO, KEY, LINEAGE, MODEL, PROV, SIGNATURE};
+use super::{BOM, DOCUMENTS_VERSION, FILES, FORMAT, IN_TOTO, KEY, LINEAGE, MODEL, PROV, SIGNATURE};
 use super::{Lineage, Verify, bom, prov, sha256};
 use crate::card::{self, Fairness, ModelCard, first_difference};
 use crate::description::{KEY_FROM_JOB, KEY_JOB, ModelDescription};
@@ -19,11 +19,11 @@ use crate::hugging_face;
 
 /// The result of checking a release.
 #[derive(Debug)]
-pub struct Checked {
+pub struct ReleaseReport {
     /// The model's lineage; `None` if it cannot be parsed.
     pub lineage: Option<Lineage>,
     /// Whether the documents have this build's version. Other versions are not compared word for word.
-    pub same_forms: bool,
+    pub same_documents_version: bool,
     /// The stated release time, in RFC 3339 format.
     pub released_at: Option<String>,
     /// All problems found.
@@ -42,167 +42,171 @@ pub struct Finding {
 
 /// Checks all files of a release, by name.
 #[must_use]
-pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> Checked {
-    let mut release = Release { files, verify, findings: Vec::new() };
-    release.signature();
+pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseReport {
+    let mut release = ReleaseChecker { files, verify, findings: Vec::new() };
+    release.check_signature();
     let envelope = release.read::<Envelope>(IN_TOTO);
     let statement = envelope.and_then(|envelope| release.open(IN_TOTO, &envelope));
     let stated = |place: &str| statement.as_ref()?.pointer(place)?.as_str();
-    let same_forms = stated(in_toto::WRITTEN_BY).is_none_or(|forms| forms == FORMS);
+    let same_documents_version =
+        stated(in_toto::VERSION_POINTER).is_none_or(|forms| forms == DOCUMENTS_VERSION);
     let lineage = release.read::<Lineage>(LINEAGE);
     let card = release.read::<ModelCard>(card::JSON);
     if let Some(lineage) = &lineage {
-        release.lineage(lineage);
-        release.model(lineage);
+        release.check_lineage(lineage);
+        release.check_model(lineage);
     }
     if let (Some(lineage), Some(card)) = (&lineage, &card) {
-        release.card(lineage, card, same_forms);
+        release.check_card(lineage, card, same_documents_version);
         if let (Some(statement), Some(model)) = (&statement, files.get(MODEL)) {
-            let (model, at) = (sha256(model), stated(in_toto::TIME).unwrap_or_default());
+            let (model, at) = (sha256(model), stated(in_toto::TIME_POINTER).unwrap_or_default());
             for (file, stated, expected) in [
                 (IN_TOTO, Some(statement.clone()), in_toto::statement(lineage, &model, at)),
                 (PROV, release.read(PROV), prov::document(lineage, &model, at)),
                 (BOM, release.read(BOM), bom::document(lineage, card, &model, at)),
             ] {
                 let Some(stated) = stated else { continue };
-                if same_forms {
+                if same_documents_version {
                     release.compare(file, &stated, &expected);
                 } else {
-                    release.is_about(file, &stated, lineage, &model);
+                    release.check_subject(file, &stated, lineage, &model);
                 }
             }
         }
     }
-    if same_forms {
-        release.others();
+    if same_documents_version {
+        release.check_other_files();
     }
-    let released_at = stated(in_toto::TIME).map(str::to_owned);
-    Checked { lineage, same_forms, released_at, findings: release.findings }
+    let released_at = stated(in_toto::TIME_POINTER).map(str::to_owned);
+    ReleaseReport { lineage, same_documents_version, released_at, findings: release.findings }
 }
 
 /// Regenerates the companion files for other libraries from the model's bytes.
-fn loaders(model: &[u8]) -> Result<Files, ExportError> {
+fn regenerate_companion_files(model: &[u8]) -> Result<Files, ExportError> {
     let description = ModelDescription::from_metadata(&metadata(model)?)?;
     description.check_model()?;
-    hugging_face::files(model, &description.model, &description.data)
+    hugging_face::companion_files(model, &description.model, &description.data)
 }
 
-struct Release<'a> {
+struct ReleaseChecker<'a> {
     files: &'a BTreeMap<String, Vec<u8>>,
     verify: Verify<'a>,
     findings: Vec<Finding>,
 }
 
-impl Release<'_> {
-    fn say(&mut self, file: &str, problem: impl Into<String>) {
+impl ReleaseChecker<'_> {
+    fn report(&mut self, file: &str, problem: impl Into<String>) {
         let finding = Finding { file: file.to_owned(), problem: problem.into() };
         if !self.findings.contains(&finding) {
             self.findings.push(finding);
         }
     }
 
-    fn unless(&mut self, holds: bool, file: &str, problem: impl Into<String>) {
+    fn require(&mut self, holds: bool, file: &str, problem: impl Into<String>) {
         if !holds {
-            self.say(file, problem);
+            self.report(file, problem);
         }
     }
 
     fn read<T: DeserializeOwned>(&mut self, file: &str) -> Option<T> {
         let Some(content) = self.files.get(file) else {
-            self.say(file, "missing");
+            self.report(file, "missing");
             return None;
         };
         let read = serde_json::from_slice(content);
-        read.map_err(|error| self.say(file, format!("cannot be read: {error}"))).ok()
+        read.map_err(|error| self.report(file, format!("cannot be read: {error}"))).ok()
     }
 
     /// Verifies an envelope's signature and returns its statement.
     fn open(&mut self, file: &str, envelope: &Envelope) -> Option<Value> {
         let key = self.files.get(KEY).map(|pem| String::from_utf8_lossy(pem));
         let opened = envelope.open(&key.unwrap_or_default(), self.verify);
-        let (statement, is_signed) = opened.map_err(|problem| self.say(file, problem)).ok()?;
-        self.unless(is_signed, file, format!("not signed with {KEY}"));
+        let (statement, is_signed) = opened.map_err(|problem| self.report(file, problem)).ok()?;
+        self.require(is_signed, file, format!("not signed with {KEY}"));
         Some(statement)
     }
 
     /// Checks every file against the release signature.
-    fn signature(&mut self) {
+    fn check_signature(&mut self) {
         let bundle = self.read::<Bundle>(SIGNATURE);
         let statement = bundle.and_then(|bundle| self.open(SIGNATURE, &bundle.dsse_envelope));
         let Some(statement) = statement else { return };
         let signed = match signature::hashes(&statement) {
             Ok(signed) => signed,
-            Err(problem) => return self.say(SIGNATURE, problem),
+            Err(problem) => return self.report(SIGNATURE, problem),
         };
         let files = self.files;
         for (name, hash) in &signed {
             match files.get(name) {
-                None => self.say(name, "missing"),
+                None => self.report(name, "missing"),
                 Some(content) => {
-                    self.unless(sha256(content) == *hash, name, "changed since it was signed");
+                    self.require(sha256(content) == *hash, name, "changed since it was signed");
                 }
             }
         }
         for name in files.keys().filter(|name| *name != SIGNATURE) {
-            self.unless(signed.contains_key(name), name, "added: it was not signed");
+            self.require(signed.contains_key(name), name, "added: it was not signed");
         }
     }
 
-    fn lineage(&mut self, lineage: &Lineage) {
-        for (job, before) in lineage.line() {
-            self.unless(
+    fn check_lineage(&mut self, lineage: &Lineage) {
+        for (job, before) in lineage.jobs_with_predecessors() {
+            self.require(
                 job.format == FORMAT,
                 LINEAGE,
                 "has a format that this software does not support",
             );
-            self.unless(!job.is_question, LINEAGE, "belongs to a query, which has no model");
+            self.require(!job.is_question, LINEAGE, "belongs to a query, which has no model");
             let names = job.datasets.iter().any(|used| used.together.is_none());
             let problem = "names agencies, although their job does not permit that";
-            self.unless(!(job.hides_agencies && names), LINEAGE, problem);
+            self.require(!(job.hides_agencies && names), LINEAGE, problem);
             let problem = "its terms are not those of its datasets";
-            self.unless(job.terms == job.inherited(before), LINEAGE, problem);
+            self.require(job.terms == job.inherited_terms(before), LINEAGE, problem);
             for used in &job.datasets {
                 let hash = used.card.as_ref().map(|card| {
                     card.to_canonical().map(|text| card_digest(text.as_bytes()).to_string()).ok()
                 });
                 let same = hash.is_none_or(|hash| hash.is_some() && hash == used.card_hash);
-                self.unless(same, LINEAGE, format!("the card of {} does not match its hash", used.name()));
+                self.require(
+                    same,
+                    LINEAGE,
+                    format!("the card of {} does not match its hash", used.name()),
+                );
             }
         }
     }
 
-    fn model(&mut self, lineage: &Lineage) {
-        let Some(content) = self.files.get(MODEL) else { return self.say(MODEL, "missing") };
+    fn check_model(&mut self, lineage: &Lineage) {
+        let Some(content) = self.files.get(MODEL) else { return self.report(MODEL, "missing") };
         let metadata = match metadata(content) {
             Ok(metadata) => metadata,
-            Err(error) => return self.say(MODEL, format!("not safetensors: {error}")),
+            Err(error) => return self.report(MODEL, format!("not safetensors: {error}")),
         };
         let from = lineage.earlier.first().map(|from| &from.job_hash);
         let same = metadata.get(KEY_JOB) == Some(&lineage.job_hash);
-        self.unless(same, MODEL, format!("the model of another job than {LINEAGE}"));
+        self.require(same, MODEL, format!("the model of another job than {LINEAGE}"));
         let same = metadata.get(KEY_FROM_JOB) == from;
-        self.unless(same, MODEL, format!("continues a different job than {LINEAGE} states"));
+        self.require(same, MODEL, format!("continues a different job than {LINEAGE} states"));
     }
 
-    fn card(&mut self, lineage: &Lineage, card: &ModelCard, same_forms: bool) {
+    fn check_card(&mut self, lineage: &Lineage, card: &ModelCard, same_documents_version: bool) {
         let from = lineage.earlier.first().map(|from| &from.job_hash);
         let same = card.job_hash == lineage.job_hash && card.training.from_job.as_ref() == from;
-        self.unless(same, card::JSON, format!("the card of another job than {LINEAGE}"));
+        self.require(same, card::JSON, format!("the card of another job than {LINEAGE}"));
         let same = card.clone().with_lineage(lineage).origin == card.origin;
-        self.unless(same, card::JSON, format!("has other terms than {LINEAGE}"));
-        let may_leave = card.fairness.as_ref().is_none_or(Fairness::may_leave);
-        let problem =
-            "the model did not pass its job's gate, and the card records no waiver";
-        self.unless(may_leave, card::JSON, problem);
+        self.require(same, card::JSON, format!("has other terms than {LINEAGE}"));
+        let may_release = card.fairness.as_ref().is_none_or(Fairness::may_release);
+        let problem = "the model did not pass its job's gate, and the card records no waiver";
+        self.require(may_release, card::JSON, problem);
         let same = card.silos.named.is_empty() == lineage.hides_agencies;
         let problem =
             format!("{LINEAGE} names agencies and this one does not, or the other way round");
-        self.unless(same, card::JSON, problem);
+        self.require(same, card::JSON, problem);
         match self.files.get(card::MARKDOWN) {
-            None => self.say(card::MARKDOWN, "missing"),
-            Some(page) if same_forms => {
+            None => self.report(card::MARKDOWN, "missing"),
+            Some(page) if same_documents_version => {
                 let same = *page == card.to_string().into_bytes();
-                self.unless(same, card::MARKDOWN, format!("not the text of {}", card::JSON));
+                self.require(same, card::MARKDOWN, format!("not the text of {}", card::JSON));
             }
             Some(_) => {}
         }
@@ -210,37 +214,39 @@ impl Release<'_> {
 
     /// Checks the remaining files, which must be companion files that can be regenerated from the model. Any other file
     /// is unverifiable and is reported even if it is signed.
-    fn others(&mut self) {
+    fn check_other_files(&mut self) {
         let files = self.files;
-        let written = files.get(MODEL).and_then(|model| loaders(model).ok()).unwrap_or_default();
-        let papers = FILES.into_iter().chain([MODEL, card::JSON, card::MARKDOWN]);
-        let papers: Vec<&str> = papers.chain(self.findings.iter().map(|one| &*one.file)).collect();
-        let others = files.iter().filter(|(name, _)| !papers.contains(&name.as_str()));
+        let written = files
+            .get(MODEL)
+            .and_then(|model| regenerate_companion_files(model).ok())
+            .unwrap_or_default();
+        let documents = FILES.into_iter().chain([MODEL, card::JSON, card::MARKDOWN]);
+        let documents: Vec<&str> =
+            documents.chain(self.findings.iter().map(|one| &*one.file)).collect();
+        let others = files.iter().filter(|(name, _)| !documents.contains(&name.as_str()));
         for (name, content) in others.collect::<Vec<_>>() {
             match written.iter().find(|(file, _)| file == name) {
                 Some((_, same)) => {
-                    self.unless(content == same, name, format!("not what {MODEL} gives"));
+                    self.require(content == same, name, format!("not what {MODEL} gives"));
                 }
-                None => {
-                    self.say(name, "not part of a release: its content cannot be verified")
-                }
+                None => self.report(name, "not part of a release: its content cannot be verified"),
             }
         }
     }
 
     fn compare(&mut self, file: &str, stated: &Value, expected: &Value) {
         if let Some(place) = first_difference(stated, expected, "") {
-            self.say(file, format!("{place} is not what {LINEAGE} and {} give", card::JSON));
+            self.report(file, format!("{place} is not what {LINEAGE} and {} give", card::JSON));
         }
     }
 
     /// Checks that a document of another version at least names the same model, job and datasets.
-    fn is_about(&mut self, file: &str, stated: &Value, lineage: &Lineage, model: &str) {
+    fn check_subject(&mut self, file: &str, stated: &Value, lineage: &Lineage, model: &str) {
         let text = stated.to_string();
-        let datasets = lineage.in_model().map(|(job, used)| used.id(job));
+        let datasets = lineage.datasets_in_model().map(|(job, used)| used.id(job));
         let mut names = datasets.chain([lineage.job_hash.clone(), model.to_owned()]);
         if let Some(name) = names.find(|name| !text.contains(name)) {
-            self.say(file, format!("says nothing of {name}"));
+            self.report(file, format!("says nothing of {name}"));
         }
     }
 }

@@ -21,12 +21,12 @@ pub(super) fn serialize<S: Serializer>(jobs: &[Lineage], serializer: S) -> Resul
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Lineage>, D::Error> {
-    deserializer.deserialize_any(Jobs)
+    deserializer.deserialize_any(JobsVisitor)
 }
 
-struct Jobs;
+struct JobsVisitor;
 
-impl<'de> Visitor<'de> for Jobs {
+impl<'de> Visitor<'de> for JobsVisitor {
     type Value = Vec<Lineage>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -10,16 +10,16 @@ use serde_json::{Map, Value, json};
 use tributary_job::canonical_json;
 
 use super::lineage::Lineage;
-use super::{FORMS, MODEL, ProvenanceError, ReleaseSigner, Verify, sha256};
+use super::{DOCUMENTS_VERSION, MODEL, ProvenanceError, ReleaseSigner, Verify, sha256};
 
 /// The DSSE payload type.
 const PAYLOAD_TYPE: &str = "application/vnd.in-toto+json";
 
 /// JSON pointer to the release time in a statement.
-pub(super) const TIME: &str = "/predicate/runDetails/metadata/finishedOn";
+pub(super) const TIME_POINTER: &str = "/predicate/runDetails/metadata/finishedOn";
 
-/// JSON pointer to the release's [`FORMS`] in a statement.
-pub(super) const WRITTEN_BY: &str = "/predicate/runDetails/builder/version/forms";
+/// JSON pointer to the release's [`DOCUMENTS_VERSION`] in a statement.
+pub(super) const VERSION_POINTER: &str = "/predicate/runDetails/builder/version/forms";
 
 /// A signed statement.
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub(super) fn statement(lineage: &Lineage, model: &str, at: &str) -> Value {
             (format!("model of job {}", job.job), format!("tributary:job/{}", job.job_hash));
         json!({"name": name, "uri": uri})
     };
-    let materials = lineage.in_model().map(dataset);
+    let materials = lineage.datasets_in_model().map(dataset);
     let materials: Vec<Value> = materials.chain(lineage.jobs().skip(1).map(earlier)).collect();
     json!({
         "_type": "https://in-toto.io/Statement/v1",
@@ -65,7 +65,7 @@ pub(super) fn statement(lineage: &Lineage, model: &str, at: &str) -> Value {
                 "resolvedDependencies": materials,
             },
             "runDetails": {
-                "builder": {"id": "tributary:aggregator", "version": {"forms": FORMS}},
+                "builder": {"id": "tributary:aggregator", "version": {"forms": DOCUMENTS_VERSION}},
                 "metadata": {"invocationId": lineage.job_hash, "finishedOn": at},
             },
         },
@@ -89,7 +89,7 @@ impl Envelope {
     ) -> Result<Self, ProvenanceError> {
         let payload =
             canonical_json(statement).map_err(|e| ProvenanceError::Json(e.to_string()))?;
-        let signature = signer.sign(&signed(payload.as_bytes()));
+        let signature = signer.sign(&pre_authentication_encoding(payload.as_bytes()));
         let sig = STANDARD.encode(signature.map_err(ProvenanceError::Signer)?);
         Ok(Self {
             payload: STANDARD.encode(payload),
@@ -106,7 +106,7 @@ impl Envelope {
         let payload = STANDARD.decode(&self.payload).map_err(|e| format!("its payload: {e}"))?;
         let statement =
             serde_json::from_slice(&payload).map_err(|e| format!("its payload: {e}"))?;
-        let message = signed(&payload);
+        let message = pre_authentication_encoding(&payload);
         let is_signed = self.signatures.iter().any(|one| {
             STANDARD.decode(&one.sig).is_ok_and(|sig| verify(pem, &message, &sig).is_ok())
         });
@@ -115,7 +115,7 @@ impl Envelope {
 }
 
 /// Returns DSSE's pre-authentication encoding: the payload with its type and both lengths.
-fn signed(payload: &[u8]) -> Vec<u8> {
+fn pre_authentication_encoding(payload: &[u8]) -> Vec<u8> {
     let mut out =
         format!("DSSEv1 {} {PAYLOAD_TYPE} {} ", PAYLOAD_TYPE.len(), payload.len()).into_bytes();
     out.extend_from_slice(payload);

@@ -12,7 +12,7 @@ use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_job::{Job, ModelState, RosterEntry};
 
 use super::ProvenanceError;
-use super::unnamed::{Together, each};
+use super::anonymise::{MergedDatasets, split_terms};
 
 /// Format identifier and version.
 pub const FORMAT: &str = "tributary-lineage/1";
@@ -81,7 +81,7 @@ pub struct DatasetUse {
     /// Present if this entry merges all datasets of a job that forbids naming agencies. The other fields then describe
     /// no single dataset, and `withdrawn` is the latest withdrawal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub together: Option<Together>,
+    pub together: Option<MergedDatasets>,
 }
 
 impl Lineage {
@@ -92,7 +92,7 @@ impl Lineage {
     /// # Errors
     /// If a source statement was not signed for this job by one of its agencies, or `from` is not the predecessor in
     /// the manifest.
-    pub fn of(
+    pub fn from_rounds(
         job: &Job,
         seen: u32,
         rounds: &[(u32, Vec<String>)],
@@ -107,14 +107,14 @@ impl Lineage {
             }
         }
         let present = present.iter().map(|(agency, rounds)| (*agency, &rounds[..])).collect();
-        Self::by_agency(job, seen, &present, sources, withdrawn, from)
+        Self::from_agency_rounds(job, seen, &present, sources, withdrawn, from)
     }
 
     /// Builds a lineage from each agency's ordered list of the model's rounds in which it was a survivor.
     ///
     /// # Errors
-    /// As [`Self::of`].
-    pub fn by_agency(
+    /// As [`Self::from_rounds`].
+    pub fn from_agency_rounds(
         job: &Job,
         seen: u32,
         present: &BTreeMap<&str, &[u32]>,
@@ -127,17 +127,17 @@ impl Lineage {
         if start != from.as_ref().map(|from| from.job_hash.clone()) {
             return Err(ProvenanceError::Predecessor(start));
         }
-        let mut said: BTreeMap<String, Vec<Said>> = BTreeMap::new();
+        let mut stated: BTreeMap<String, Vec<VerifiedSource>> = BTreeMap::new();
         for source in sources {
-            let one = Said::of(source, job)?;
-            said.entry(one.statement.agency.clone()).or_default().push(one);
+            let one = VerifiedSource::verify(source, job)?;
+            stated.entry(one.statement.agency.clone()).or_default().push(one);
         }
         let dataset = |member: &RosterEntry| {
             let rounds = present.get(member.agency.as_str()).copied();
-            let said = said.get(&member.agency).map(Vec::as_slice);
-            let (rounds, said) = (rounds.unwrap_or_default(), said.unwrap_or_default());
+            let stated = stated.get(&member.agency).map(Vec::as_slice);
+            let (rounds, stated) = (rounds.unwrap_or_default(), stated.unwrap_or_default());
             let withdrawn = withdrawn.get(&member.agency).cloned();
-            DatasetUse { withdrawn, ..DatasetUse::of(member, &spec.dataset, rounds, said) }
+            DatasetUse { withdrawn, ..DatasetUse::new(member, &spec.dataset, rounds, stated) }
         };
         let mut lineage = Self {
             format: FORMAT.to_owned(),
@@ -151,7 +151,7 @@ impl Lineage {
             terms: InheritedTerms::default(),
             earlier: from.map(Self::into_jobs).unwrap_or_default(),
         };
-        lineage.terms = lineage.inherited(&lineage.earlier);
+        lineage.terms = lineage.inherited_terms(&lineage.earlier);
         Ok(lineage)
     }
 
@@ -169,7 +169,7 @@ impl Lineage {
     }
 
     /// Iterates over the jobs, each paired with its predecessors.
-    pub fn line(&self) -> impl Iterator<Item = (&Self, &[Self])> {
+    pub fn jobs_with_predecessors(&self) -> impl Iterator<Item = (&Self, &[Self])> {
         let earlier = self.earlier.as_slice();
         self.jobs().enumerate().map(move |(i, job)| (job, earlier.get(i..).unwrap_or_default()))
     }
@@ -182,7 +182,7 @@ impl Lineage {
     }
 
     /// Iterates over the datasets that contributed to the model, each with its job.
-    pub fn in_model(&self) -> impl Iterator<Item = (&Self, &DatasetUse)> {
+    pub fn datasets_in_model(&self) -> impl Iterator<Item = (&Self, &DatasetUse)> {
         self.jobs().flat_map(|job| {
             let seen = job.datasets.iter().filter(|used| used.rounds > 0);
             seen.map(move |used| (job, used))
@@ -190,28 +190,29 @@ impl Lineage {
     }
 
     /// Combines the terms of this job's datasets with those of the newest job in `before`.
-    pub(super) fn inherited(&self, before: &[Self]) -> InheritedTerms {
+    pub(super) fn inherited_terms(&self, before: &[Self]) -> InheritedTerms {
         let seen = self.datasets.iter().filter(|used| used.rounds > 0);
         let terms = seen.flat_map(DatasetUse::terms);
-        let terms = terms.chain(before.first().into_iter().flat_map(|job| each(&job.terms)));
-        InheritedTerms::of(&terms.collect::<Vec<Terms>>())
+        let terms = terms.chain(before.first().into_iter().flat_map(|job| split_terms(&job.terms)));
+        InheritedTerms::combine(&terms.collect::<Vec<Terms>>())
     }
 }
 
 impl DatasetUse {
-    fn of(member: &RosterEntry, dataset: &str, rounds: &[u32], said: &[Said]) -> Self {
+    fn new(member: &RosterEntry, dataset: &str, rounds: &[u32], stated: &[VerifiedSource]) -> Self {
         // The latest statement before a round applies to it. A node that was upgraded during the job has no statement
         // for the early rounds, so its first one is used.
-        let before = |round: &u32| said.iter().rposition(|one| one.from_round <= *round);
-        let held: BTreeSet<usize> = rounds.iter().map(|r| before(r).unwrap_or(0)).collect();
-        let held: Vec<&Said> = held.into_iter().filter_map(|at| said.get(at)).collect();
+        let before = |round: &u32| stated.iter().rposition(|one| one.from_round <= *round);
+        let applicable: BTreeSet<usize> = rounds.iter().map(|r| before(r).unwrap_or(0)).collect();
+        let applicable: Vec<&VerifiedSource> =
+            applicable.into_iter().filter_map(|at| stated.get(at)).collect();
         let mut versions: Vec<String> = Vec::new();
-        for one in &held {
+        for one in &applicable {
             if !versions.contains(&one.statement.dataset_version) {
                 versions.push(one.statement.dataset_version.clone());
             }
         }
-        let last = held.last().copied().or(said.last());
+        let last = applicable.last().copied().or(stated.last());
         let statement = last.map(|one| &one.statement);
         Self {
             agency: member.agency.clone(),
@@ -219,11 +220,11 @@ impl DatasetUse {
             declared_records: member.declared_records,
             rounds: rounds.len() as u32,
             versions,
-            approval: statement.map(|said| said.approval),
-            study: statement.and_then(|said| said.study.clone()),
-            until: statement.and_then(|said| said.until.clone()),
+            approval: statement.map(|stated| stated.approval),
+            study: statement.and_then(|stated| stated.study.clone()),
+            until: statement.and_then(|stated| stated.until.clone()),
             card: last.and_then(|one| one.card.clone()),
-            card_hash: statement.and_then(|said| said.card.clone()),
+            card_hash: statement.and_then(|stated| stated.card.clone()),
             withdrawn: None,
             together: None,
         }
@@ -256,25 +257,25 @@ impl DatasetUse {
             ("card", self.card_hash.clone()),
             ("terms", Some(self.codes().join(" "))),
             ("marking", Some(self.markings().join("; "))),
-            ("approval", self.approval.map(|kind| kind.words().to_owned())),
+            ("approval", self.approval.map(|kind| kind.description().to_owned())),
             ("study", self.study.clone()),
             ("until", self.until.clone()),
             ("withdrawn", self.withdrawn.clone()),
         ];
-        let said = facts.into_iter().filter_map(|(name, text)| Some((name, text?)));
-        said.filter(|(_, text)| !text.is_empty()).collect()
+        let stated = facts.into_iter().filter_map(|(name, text)| Some((name, text?)));
+        stated.filter(|(_, text)| !text.is_empty()).collect()
     }
 }
 
 /// A verified source statement.
-struct Said {
+struct VerifiedSource {
     from_round: u32,
     statement: SourceStatement,
     card: Option<DatasetCard>,
 }
 
-impl Said {
-    fn of(source: &SignedSource, job: &Job) -> Result<Self, ProvenanceError> {
+impl VerifiedSource {
+    fn verify(source: &SignedSource, job: &Job) -> Result<Self, ProvenanceError> {
         let statement = source.verify_in(job)?;
         let card = source.card.as_deref().map(DatasetCard::from_canonical).transpose();
         let card = card.map_err(|problem| ProvenanceError::Card {

@@ -4,6 +4,7 @@
 //! so a verifier can regenerate and compare them. The caller supplies the signer; this module handles no private keys
 //! or paths.
 
+mod anonymise;
 mod bom;
 mod check;
 mod earlier;
@@ -12,7 +13,6 @@ mod lineage;
 mod prov;
 mod signature;
 mod text;
-mod unnamed;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -25,9 +25,9 @@ use tributary_job::source::SourceError;
 use crate::card::ModelCard;
 use crate::export::ExportError;
 
-pub use check::{Checked, Finding, check};
+pub use anonymise::MergedDatasets;
+pub use check::{Finding, ReleaseReport, check};
 pub use lineage::{DatasetUse, FORMAT, Lineage};
-pub use unnamed::Together;
 pub use verify::verify_release;
 
 /// File name of the model.
@@ -50,7 +50,7 @@ pub const SIGNATURE: &str = "model.sig";
 /// Version of the generated documents, including the Markdown card and the companion files for other libraries.
 /// Increase it with every change of wording or format. Documents of other versions are checked for their subject only,
 /// not word for word.
-const FORMS: &str = "2";
+const DOCUMENTS_VERSION: &str = "2";
 
 /// The files that distinguish a signed release from a plain export, which also has the model and its card.
 pub const FILES: [&str; 7] = [LINEAGE, IN_TOTO, PROV, BOM, KEY, SIGNED_KEY, SIGNATURE];
@@ -96,7 +96,7 @@ pub enum ProvenanceError {
         problem: String,
     },
     /// The predecessor job's lineage is missing or belongs to a different job.
-    #[error("{}", predecessor(.0.as_deref()))]
+    #[error("{}", predecessor_message(.0.as_deref()))]
     Predecessor(Option<String>),
     /// There is no model to release.
     #[error("a release needs {MODEL}, and none was given")]
@@ -133,17 +133,17 @@ pub fn release_files(
     let statement = in_toto::statement(lineage, &model, at);
     let envelope = in_toto::Envelope::seal(&statement, signer)?;
     let own = [
-        (LINEAGE, pretty(lineage)?),
-        (IN_TOTO, pretty(&json(&envelope)?)?),
-        (PROV, pretty(&prov::document(lineage, &model, at))?),
-        (BOM, pretty(&bom::document(lineage, &card, &model, at))?),
+        (LINEAGE, to_pretty_json(lineage)?),
+        (IN_TOTO, to_pretty_json(&json(&envelope)?)?),
+        (PROV, to_pretty_json(&prov::document(lineage, &model, at))?),
+        (BOM, to_pretty_json(&bom::document(lineage, &card, &model, at))?),
         (KEY, signer.public_pem()),
     ];
     for (name, text) in card.files()?.into_iter().chain(own) {
         files.insert(name.to_owned(), text.into_bytes());
     }
     files.remove(SIGNATURE);
-    let signature = pretty(&signature::sign(&lineage.job, &files, signer)?)?;
+    let signature = to_pretty_json(&signature::sign(&lineage.job, &files, signer)?)?;
     let signature = (SIGNATURE.to_owned(), signature.into_bytes());
     Ok(files.into_iter().chain([signature]).collect())
 }
@@ -158,17 +158,19 @@ fn json(value: &impl Serialize) -> Result<Value, ProvenanceError> {
     serde_json::to_value(value).map_err(|error| ProvenanceError::Json(error.to_string()))
 }
 
-fn pretty(value: &impl Serialize) -> Result<String, ProvenanceError> {
+fn to_pretty_json(value: &impl Serialize) -> Result<String, ProvenanceError> {
     let text = serde_json::to_string_pretty(value);
     text.map(|text| text + "\n").map_err(|error| ProvenanceError::Json(error.to_string()))
 }
 
-fn predecessor(job: Option<&str>) -> String {
+fn predecessor_message(job: Option<&str>) -> String {
     match job {
         Some(job) => {
             format!("the model continues the model of job {job}: the lineage of that job is needed")
         }
-        None => "the model was trained from scratch: it has no lineage of an earlier job".to_owned(),
+        None => {
+            "the model was trained from scratch: it has no lineage of an earlier job".to_owned()
+        }
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) fn document(lineage: &Lineage, model: &str, at: &str) -> Value {
     document.put("prefix", "tributary", json!("tributary:"));
     document.put("prefix", "node", json!("node://"));
     document.agent(AGGREGATOR, "SoftwareAgent", "aggregator");
-    for (job, before) in lineage.line() {
+    for (job, before) in lineage.jobs_with_predecessors() {
         let (run, made) = (activity(job), entity(job));
         let rounds = job.rounds.to_string();
         document.put("activity", &run, json!({"prov:label": job.job, "tributary:rounds": rounds}));

@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::iter::once;
 
-use tributary_job::catalogue::Use;
+use tributary_job::catalogue::UseTerm;
 use tributary_job::source::ApprovalKind;
 use tributary_job::spec::printable;
-use tributary_render::{Section, Table, in_lines};
+use tributary_render::{Section, Table, format_sections};
 
 use super::lineage::{DatasetUse, Lineage};
 
 /// Maximum number of agencies named in a sentence; the table has the full list.
-const NAMED: usize = 5;
+const MAX_NAMED_AGENCIES: usize = 5;
 
 impl Lineage {
     /// Returns one section of datasets for this job and for each predecessor.
@@ -28,22 +28,23 @@ impl Lineage {
                 "It went on from the model of this job"
             };
             let rounds = if job.rounds == 1 { "round" } else { "rounds" };
-            let terms = job.terms_in_words(before).into_iter().map(|line| ("terms", line));
+            let terms = job.describe_terms(before).into_iter().map(|line| ("terms", line));
             let facts = [
                 ("job", format!("{}, {} {rounds}", job.job, job.rounds)),
                 ("hash", job.job_hash.clone()),
             ];
             let section = Section::new(title).facts(facts.into_iter().chain(terms));
-            section.table(job.table()).warn(job.about_withdrawn())
+            section.table(job.table()).warn(job.withdrawal_warning())
         };
-        self.line().enumerate().map(section).collect()
+        self.jobs_with_predecessors().enumerate().map(section).collect()
     }
 
     /// Returns a warning if withdrawn data contributed to the job's result.
-    fn about_withdrawn(&self) -> Option<String> {
-        let is_gone = self.datasets.iter().any(|used| used.rounds > 0 && used.withdrawn.is_some());
+    fn withdrawal_warning(&self) -> Option<String> {
+        let has_withdrawal =
+            self.datasets.iter().any(|used| used.rounds > 0 && used.withdrawn.is_some());
         let (what, again) = if self.is_question { ("answer", "ask") } else { ("model", "train") };
-        is_gone.then(|| {
+        has_withdrawal.then(|| {
             format!(
                 "Withdrawn data are used no more, but this {what} has seen them: {again} again to have one without \
                  them."
@@ -52,23 +53,23 @@ impl Lineage {
     }
 
     /// Describes the terms and markings, naming their agencies unless all share them. `before` lists the predecessors,
-    /// as returned by [`Self::line`].
-    fn terms_in_words(&self, before: &[Self]) -> Vec<String> {
+    /// as returned by [`Self::jobs_with_predecessors`].
+    fn describe_terms(&self, before: &[Self]) -> Vec<String> {
         let uses = once(self).chain(before).flat_map(|job| &job.datasets);
         let uses = uses.filter(|used| used.rounds > 0);
-        let (silent, known): (Vec<&DatasetUse>, Vec<&DatasetUse>) =
+        let (without_card, known): (Vec<&DatasetUse>, Vec<&DatasetUse>) =
             uses.partition(|used| used.card.is_none() && used.together.is_none());
         let from = |has: &dyn Fn(&DatasetUse) -> bool| {
-            let those = known.iter().filter(|used| has(used));
-            let those: Vec<&str> = those.map(|used| used.agency.as_str()).collect();
-            if those.len() == known.len() {
+            let agencies = known.iter().filter(|used| has(used));
+            let agencies: Vec<&str> = agencies.map(|used| used.agency.as_str()).collect();
+            if agencies.len() == known.len() {
                 String::new()
             } else {
-                format!(" (from {})", some(&those))
+                format!(" (from {})", join_names(&agencies))
             }
         };
         let mut parts: Vec<String> = Vec::new();
-        for Use { code, words, .. } in self.terms.uses() {
+        for UseTerm { code, words, .. } in self.terms.uses() {
             let detail = code.split_once(':').map_or("", |(_, detail)| detail);
             let words = if is_plain(detail) { printable(&words) } else { quoted(&words) };
             parts.push(words + &from(&|used| used.codes().contains(&code.as_str())));
@@ -82,9 +83,10 @@ impl Lineage {
         if !parts.is_empty() {
             lines.push(parts.join("; "));
         }
-        let silent: Vec<&str> = silent.iter().map(|used| used.agency.as_str()).collect();
-        if !silent.is_empty() {
-            lines.push(format!("not known of {}: no card", some(&silent)));
+        let without_card: Vec<&str> =
+            without_card.iter().map(|used| used.agency.as_str()).collect();
+        if !without_card.is_empty() {
+            lines.push(format!("not known of {}: no card", join_names(&without_card)));
         }
         let mut together = known.iter().filter_map(|used| used.together.as_ref());
         if together.any(|all| all.without_card > 0) {
@@ -97,14 +99,14 @@ impl Lineage {
         let seen = if self.is_question { "in the answer" } else { "in the model" };
         let headings = ["dataset", "card", "version", seen, "approval"];
         let rows = self.datasets.iter().map(|used| used.row(self.rounds));
-        Table::of_words(format!("Datasets of the job {}", self.job), headings).rows(rows)
+        Table::new_text(format!("Datasets of the job {}", self.job), headings).rows(rows)
     }
 }
 
 /// Formats the lineage for a terminal.
 impl fmt::Display for Lineage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&in_lines(&self.sections()))
+        f.write_str(&format_sections(&self.sections()))
     }
 }
 
@@ -112,8 +114,8 @@ impl DatasetUse {
     fn row(&self, rounds: u32) -> [String; 5] {
         let version = match &self.versions[..] {
             [] => "-".to_owned(),
-            [only] => short(only),
-            [.., last] => format!("{}, {} before", short(last), self.versions.len() - 1),
+            [only] => short_hash(only),
+            [.., last] => format!("{}, {} before", short_hash(last), self.versions.len() - 1),
         };
         let seen = match self.rounds {
             0 => "no".to_owned(),
@@ -125,19 +127,19 @@ impl DatasetUse {
         };
         [
             name,
-            self.card_hash.as_deref().map_or_else(|| "-".to_owned(), short),
+            self.card_hash.as_deref().map_or_else(|| "-".to_owned(), short_hash),
             version,
             seen,
-            self.approval_in_words(),
+            self.describe_approval(),
         ]
     }
 
-    fn approval_in_words(&self) -> String {
+    fn describe_approval(&self) -> String {
         let study = self.study.as_deref().unwrap_or_default();
         let mut words = match self.approval {
             Some(ApprovalKind::Policy) => "the agency's policy".to_owned(),
             Some(ApprovalKind::Steward) => "a steward".to_owned(),
-            Some(ApprovalKind::Study) => format!("study {}", short(study)),
+            Some(ApprovalKind::Study) => format!("study {}", short_hash(study)),
             None if self.together.is_some() => "not told: the job names no agency".to_owned(),
             // The node ran an older version, or its source statement was omitted.
             None => "not said".to_owned(),
@@ -154,20 +156,20 @@ impl DatasetUse {
 }
 
 /// Abbreviates a hash to eight characters.
-fn short(hash: &str) -> String {
+fn short_hash(hash: &str) -> String {
     hash.chars().take(8).collect()
 }
 
 /// Joins distinct names, abbreviating a long list.
-fn some(names: &[&str]) -> String {
+fn join_names(names: &[&str]) -> String {
     let mut distinct: Vec<&str> = Vec::new();
     for name in names {
         if !distinct.contains(name) {
             distinct.push(name);
         }
     }
-    let more = distinct.len().saturating_sub(NAMED);
-    distinct.truncate(NAMED);
+    let more = distinct.len().saturating_sub(MAX_NAMED_AGENCIES);
+    distinct.truncate(MAX_NAMED_AGENCIES);
     let names = distinct.join(", ");
     if more == 0 { names } else { format!("{names} and {more} more") }
 }

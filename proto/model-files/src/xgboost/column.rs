@@ -50,7 +50,7 @@ impl Column {
         let mut columns = Vec::new();
         for feature in &data.features {
             let offset = offset(feature).filter(|_| inputs == Inputs::Encoded);
-            let number = Scale::of(feature).map(|scale| {
+            let number = Scale::from_feature(feature).map(|scale| {
                 let offset = offset.unwrap_or(0.0);
                 let thresholds = thresholds(scale, offset, inputs);
                 Number { scale, offset, thresholds, missing_is_zero: !feature.is_standardised() }
@@ -111,7 +111,7 @@ fn thresholds(scale: Scale, offset: f64, inputs: Inputs) -> Vec<f32> {
     for edge in edges() {
         let rounded = *edge as f32;
         let input = if f64::from(rounded) < *edge { rounded.next_up() } else { rounded };
-        let nearest = (scale.least_exact(input) - offset) as f32;
+        let nearest = (scale.exact_min_value_for(input) - offset) as f32;
         // Cells on both sides of the edge may round to `nearest`. The one with the fewest digits is the likeliest in a
         // table (0.7 or 2020), so it decides on which side `nearest` lies.
         let likeliest = nearest.to_string().parse::<f64>().unwrap_or(f64::from(nearest));

@@ -39,11 +39,12 @@ pub fn file(
 ) -> Result<Vec<u8>, ExportError> {
     let outputs = data.output_width();
     let model = ModelSpec::Trees(trees.clone());
-    let layout = ParameterLayout::of(&model, data.input_width(), outputs);
+    let layout = ParameterLayout::from_model(&model, data.input_width(), outputs);
     let ModelFile { parameters, metadata } = decode_model(bytes, &layout)?;
     let normalisation = ModelDescription::from_metadata(&metadata)?.normalisation;
-    let forest = Forest::new(trees, outputs, &parameters)
-        .filter(|_| !trees.columns.is_empty() && trees.columns == Trees::columns_of(data));
+    let forest = Forest::new(trees, outputs, &parameters).filter(|_| {
+        !trees.columns.is_empty() && trees.columns == Trees::column_cardinalities(data)
+    });
     let Some((forest, shares)) = forest.zip(bin_shares(trees, outputs, &parameters)) else {
         return Err(ExportError::Length { expected: layout.total(), found: parameters.len() });
     };
@@ -66,7 +67,7 @@ pub fn file(
         file.pop();
         file.extend(format!(",\"{key}\":").bytes());
     }
-    write_trees(&forest, data, LabelScale::of(data, &normalisation), &context, &mut file);
+    write_trees(&forest, data, LabelScale::from_data(data, &normalisation), &context, &mut file);
     file.extend(enclosing.iter().map(|_| b'}'));
     file.push(b'\n');
     Ok(file)
@@ -105,7 +106,7 @@ fn write_trees(
     let (unit, mean) = match (scale, &data.label.values) {
         // For time to event, the log of the cumulative hazard at the end of the last interval.
         _ if data.label.duration.is_some() => (1.0, baseline.ln() as f32),
-        (Some(scale), LabelValues::Count { .. }) => (1.0, scale.answer(0.0, None).ln() as f32),
+        (Some(scale), LabelValues::Count { .. }) => (1.0, scale.prediction(0.0, None).ln() as f32),
         (Some(scale), _) => (scale.unit as f32, scale.mean as f32),
         (None, _) => (1.0, 0.0),
     };

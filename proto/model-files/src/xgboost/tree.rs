@@ -44,12 +44,12 @@ struct Node {
     left: Option<usize>,
     /// In a leaf, its number in the oblivious tree.
     leaf: usize,
-    test: Test,
+    test: SplitCondition,
 }
 
 /// The split condition of an inner node, in XGBoost's terms.
 #[derive(Default, Clone)]
-struct Test {
+struct SplitCondition {
     column: usize,
     threshold: f32,
     /// For a categorical split, the range of the tree's code list that goes right. All nodes of a level share it.
@@ -62,7 +62,7 @@ struct Level {
     split: Split,
     /// The bit that going right sets in the leaf index.
     bit: usize,
-    test: Test,
+    test: SplitCondition,
     /// Whether XGBoost's sides are the opposite of the model's.
     is_swapped: bool,
     /// The shares of all records that go left and right.
@@ -142,7 +142,8 @@ impl Level {
     /// Appends the codes of a category's split to `codes`.
     fn new(mut split: Split, bit: usize, context: &Context<'_>, codes: &mut Vec<usize>) -> Self {
         let (column, missing) = (split.column, split.right.len() - 1);
-        let (mut test, mut is_swapped) = (Test { column, ..Test::default() }, false);
+        let (mut test, mut is_swapped) =
+            (SplitCondition { column, ..SplitCondition::default() }, false);
         if let Some(number) = &context.columns[column].number {
             if number.missing_is_zero {
                 split.right[missing] = split.right[bin(0, 0.0)];

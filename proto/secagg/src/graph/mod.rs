@@ -26,11 +26,11 @@ use crate::params::Thresholds;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Graph {
     n: u16,
-    shape: Shape,
+    shape: Topology,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Shape {
+enum Topology {
     Complete,
     Ring {
         /// Neighbours on either side.
@@ -48,10 +48,10 @@ impl Graph {
     /// Builds the graph of an epoch. The coin is ignored if `thresholds.degree` implies a complete graph. The
     /// thresholds must come from a [`crate::Roster`], which has validated them.
     #[must_use]
-    pub fn of(thresholds: &Thresholds, coin: &Digest) -> Self {
+    pub fn new(thresholds: &Thresholds, coin: &Digest) -> Self {
         let n = thresholds.n;
         if thresholds.is_complete() {
-            return Self { n, shape: Shape::Complete };
+            return Self { n, shape: Topology::Complete };
         }
         let ring = shuffled(n, coin);
         let mut places = vec![0; ring.len()];
@@ -65,16 +65,16 @@ impl Graph {
             let size = ring.len();
             let steps = 1..=usize::from(half);
             let places = steps.flat_map(move |step| [place + step, place + size - step]);
-            NodeSet::of(n, places.filter_map(|at| ring.get(at % size).copied()))
+            NodeSet::from_nodes(n, places.filter_map(|at| ring.get(at % size).copied()))
         };
         let peers = places.iter().map(|place| around(usize::from(*place))).collect();
-        Self { n, shape: Shape::Ring { half, ring, places, peers } }
+        Self { n, shape: Topology::Ring { half, ring, places, peers } }
     }
 
     /// Whether every node is a neighbour of every other one.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.shape == Shape::Complete
+        self.shape == Topology::Complete
     }
 
     /// Returns the neighbours of a node, excluding itself. The set is empty for an index outside the roster.
@@ -84,12 +84,12 @@ impl Graph {
             return NodeSet::new(self.n);
         }
         match &self.shape {
-            Shape::Complete => {
+            Topology::Complete => {
                 let mut peers = NodeSet::full(self.n);
                 peers.remove(node);
                 peers
             }
-            Shape::Ring { peers, .. } => {
+            Topology::Ring { peers, .. } => {
                 peers.get(node.position()).cloned().unwrap_or_else(|| NodeSet::new(self.n))
             }
         }
@@ -99,8 +99,8 @@ impl Graph {
     #[must_use]
     pub fn are_peers(&self, a: NodeIndex, b: NodeIndex) -> bool {
         match &self.shape {
-            Shape::Complete => a != b && a.0 < self.n && b.0 < self.n,
-            Shape::Ring { .. } => self.slot(a, b).is_some(),
+            Topology::Complete => a != b && a.0 < self.n && b.0 < self.n,
+            Topology::Ring { .. } => self.slot(a, b).is_some(),
         }
     }
 
@@ -109,7 +109,7 @@ impl Graph {
     #[must_use]
     pub fn holders(&self, dealer: NodeIndex) -> NodeSet {
         match &self.shape {
-            Shape::Complete if dealer.0 < self.n => NodeSet::full(self.n),
+            Topology::Complete if dealer.0 < self.n => NodeSet::full(self.n),
             _ => self.peers(dealer),
         }
     }
@@ -117,12 +117,12 @@ impl Graph {
     /// Returns the largest subset in which every node has at least `shamir_t` holders of its shares. Only the sum over
     /// such a set can be unmasked.
     #[must_use]
-    pub fn openable(&self, set: NodeSet, shamir_t: u16) -> NodeSet {
+    pub fn openable_subset(&self, set: NodeSet, shamir_t: u16) -> NodeSet {
         let mut set = set;
         loop {
             let holders = |node: NodeIndex| self.holders(node).intersection(&set).len();
             let enough = |node: &NodeIndex| holders(*node) >= usize::from(shamir_t);
-            let kept = NodeSet::of(self.n, set.iter().filter(enough));
+            let kept = NodeSet::from_nodes(self.n, set.iter().filter(enough));
             if kept == set {
                 return set;
             }
@@ -131,7 +131,7 @@ impl Graph {
     }
 
     /// Returns the minimum number of holders within `set` over all its nodes, or 0 for an empty set.
-    pub(crate) fn fewest_holders(&self, set: &NodeSet) -> usize {
+    pub(crate) fn min_holders(&self, set: &NodeSet) -> usize {
         set.iter().map(|node| self.holders(node).intersection(set).len()).min().unwrap_or(0)
     }
 
@@ -148,8 +148,8 @@ impl Graph {
             return None;
         }
         let slot = match &self.shape {
-            Shape::Complete => holder.0.checked_add(1)?,
-            Shape::Ring { half, places, .. } => {
+            Topology::Complete => holder.0.checked_add(1)?,
+            Topology::Ring { half, places, .. } => {
                 let place = |node: NodeIndex| places.get(node.position()).copied();
                 let (from, to) = (place(dealer)?, place(holder)?);
                 let after = if to >= from { to - from } else { to + (self.n - from) };
@@ -170,7 +170,7 @@ impl Graph {
 /// The nodes in the order of the module's documentation.
 fn shuffled(n: u16, coin: &Digest) -> Vec<NodeIndex> {
     let mut ring: Vec<NodeIndex> = (0..n).map(NodeIndex).collect();
-    let mut words = Words { coin, counter: 0, block: Vec::new() };
+    let mut words = CoinWordStream { coin, counter: 0, block: Vec::new() };
     for i in (1..n).rev() {
         let j = words.below(u32::from(i) + 1);
         ring.swap(usize::from(i), j);
@@ -179,14 +179,14 @@ fn shuffled(n: u16, coin: &Digest) -> Vec<NodeIndex> {
 }
 
 /// The stream of pseudorandom words derived from a coin.
-struct Words<'a> {
+struct CoinWordStream<'a> {
     coin: &'a Digest,
     counter: u64,
     /// Unused words of the block, the next one last.
     block: Vec<u32>,
 }
 
-impl Words<'_> {
+impl CoinWordStream<'_> {
     /// A uniform number below `m`, which is not 0.
     fn below(&mut self, m: u32) -> usize {
         let used = (1u64 << 32) / u64::from(m) * u64::from(m);

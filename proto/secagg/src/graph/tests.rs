@@ -8,7 +8,7 @@ use super::*;
 /// Builds a sparse graph of any size, with insecure thresholds.
 fn sparse(n: u16, degree: u16, coin: Digest) -> Graph {
     let thresholds = Thresholds { n, corrupt: 0, quorum: n, shamir_t: 1, u_min: n, degree };
-    Graph::of(&thresholds, &coin)
+    Graph::new(&thresholds, &coin)
 }
 
 fn coin(number: u32) -> Digest {
@@ -17,8 +17,8 @@ fn coin(number: u32) -> Digest {
 
 fn ring(graph: &Graph) -> Vec<u16> {
     match &graph.shape {
-        Shape::Complete => Vec::new(),
-        Shape::Ring { ring, .. } => ring.iter().map(|node| node.0).collect(),
+        Topology::Complete => Vec::new(),
+        Topology::Ring { ring, .. } => ring.iter().map(|node| node.0).collect(),
     }
 }
 
@@ -47,8 +47,8 @@ fn slots_count_along_the_ring() {
 #[test]
 fn the_complete_graph_ignores_the_coin() {
     let thresholds = Thresholds::solve(10, 0.2, 0.3, 5).unwrap();
-    let graph = Graph::of(&thresholds, &coin(1));
-    assert_eq!(graph, Graph::of(&thresholds, &coin(2)));
+    let graph = Graph::new(&thresholds, &coin(1));
+    assert_eq!(graph, Graph::new(&thresholds, &coin(2)));
     assert!(graph.is_complete());
     for a in (0..10).map(NodeIndex) {
         assert_eq!(graph.peers(a).len(), 9);
@@ -62,7 +62,7 @@ fn the_complete_graph_ignores_the_coin() {
 #[test]
 fn strangers_have_no_neighbours() {
     let thresholds = Thresholds::solve(10, 0.2, 0.3, 5).unwrap();
-    for graph in [Graph::of(&thresholds, &Digest::ZERO), sparse(10, 4, Digest::ZERO)] {
+    for graph in [Graph::new(&thresholds, &Digest::ZERO), sparse(10, 4, Digest::ZERO)] {
         for stranger in [NodeIndex(10), NodeIndex(u16::MAX)] {
             assert!(graph.peers(stranger).is_empty());
             assert!(graph.holders(stranger).is_empty());

@@ -113,7 +113,7 @@ impl fmt::Display for Kernel {
 pub fn kernel() -> Kernel {
     static IN_USE: OnceLock<Kernel> = OnceLock::new();
     *IN_USE.get_or_init(|| {
-        if crate::fips::is_on() {
+        if crate::fips::is_enabled() {
             return Kernel::Module;
         }
         Kernel::available()

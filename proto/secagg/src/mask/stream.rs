@@ -64,45 +64,50 @@ impl Stream {
     /// Adds (or subtracts) the stream to `lanes`, from lane number `first` on.
     pub(super) fn apply<L: Lane>(&self, sign: Sign, first: u128, lanes: &mut [L]) {
         match sign {
-            Sign::Plus => self.ragged::<L, false>(first, bytes_of(lanes)),
-            Sign::Minus => self.ragged::<L, true>(first, bytes_of(lanes)),
+            Sign::Plus => self.apply_unaligned::<L, false>(first, bytes_of(lanes)),
+            Sign::Minus => self.apply_unaligned::<L, true>(first, bytes_of(lanes)),
         }
     }
 
     /// Cuts the lanes' memory `bytes` at the borders of groups.
-    fn ragged<L: Lane, const MINUS: bool>(&self, first: u128, bytes: &mut [u8]) {
+    fn apply_unaligned<L: Lane, const MINUS: bool>(&self, first: u128, bytes: &mut [u8]) {
         let group = size_of::<Group>() as u128;
         let start = first * L::BYTES as u128;
         // `first` is below 2^65, so the number of a group is below 2^58.
-        let (mut number, inside) = ((start / group) as u64, (start % group) as usize);
+        let (mut number, offset) = ((start / group) as u64, (start % group) as usize);
         let mut rest = bytes;
-        if inside > 0 {
-            let length = rest.len().min(size_of::<Group>() - inside);
+        if offset > 0 {
+            let length = rest.len().min(size_of::<Group>() - offset);
             let head;
             (head, rest) = rest.split_at_mut(length);
-            self.part::<L, MINUS>(number, inside, head);
+            self.apply_partial_group::<L, MINUS>(number, offset, head);
             number += 1;
         }
         let (groups, tail) = rest.as_chunks_mut();
-        self.groups::<L, MINUS>(number, groups);
-        self.part::<L, MINUS>(number + groups.len() as u64, 0, tail);
+        self.apply_groups::<L, MINUS>(number, groups);
+        self.apply_partial_group::<L, MINUS>(number + groups.len() as u64, 0, tail);
     }
 
     /// Applies a partial group: `bytes` corresponds to group `number`, starting at byte `offset`.
-    fn part<L: Lane, const MINUS: bool>(&self, number: u64, inside: usize, bytes: &mut [u8]) {
+    fn apply_partial_group<L: Lane, const MINUS: bool>(
+        &self,
+        number: u64,
+        offset: usize,
+        bytes: &mut [u8],
+    ) {
         if bytes.is_empty() {
             return;
         }
         let mut group = Zeroizing::new([0; 16 * BLOCKS]);
         // The caller cut at the border of the group: the range lies inside.
-        let place = inside..inside + bytes.len();
+        let place = offset..offset + bytes.len();
         group[place.clone()].copy_from_slice(bytes);
-        self.groups::<L, MINUS>(number, core::slice::from_mut(&mut group));
+        self.apply_groups::<L, MINUS>(number, core::slice::from_mut(&mut group));
         bytes.copy_from_slice(&group[place]);
     }
 
     /// Applies whole groups, starting at group number `first`.
-    fn groups<L: Lane, const MINUS: bool>(&self, first: u64, groups: &mut [Group]) {
+    fn apply_groups<L: Lane, const MINUS: bool>(&self, first: u64, groups: &mut [Group]) {
         match &self.0 {
             // SAFETY: the variant says that `Stream::new` detected VAES, AVX2 and
             // AVX-512 F and BW.

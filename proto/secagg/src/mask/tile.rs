@@ -10,10 +10,10 @@ use super::{Kernel, Lane, MaskKey, Sign, kernel};
 
 /// Tile size in bytes. All masks are applied to one tile before the next. A tile fits any L2 cache, with room for the
 /// round keys.
-const TILE: usize = 64 * 1024;
+const TILE_BYTES: usize = 64 * 1024;
 
 /// Lanes per unit of parallel work when the caller specifies no block size.
-const SHARE: usize = 128 * 1024;
+const DEFAULT_BLOCK_LANES: usize = 128 * 1024;
 
 /// Adds (or subtracts) the streams of all `masks` to `lanes` in one pass, starting at lane `first` of each stream.
 ///
@@ -37,7 +37,7 @@ pub fn apply_all_with<L: Lane>(
     lanes: &mut [L],
     workers: NonZeroUsize,
 ) {
-    let block = if workers.get() == 1 { lanes.len() } else { SHARE };
+    let block = if workers.get() == 1 { lanes.len() } else { DEFAULT_BLOCK_LANES };
     run(&expand(kernel, masks), first, lanes, block, workers, |_, _| ());
 }
 
@@ -78,7 +78,7 @@ fn run<L: Lane, R: Send>(
             let next = queue.lock().unwrap_or_else(PoisonError::into_inner).next();
             let Some((index, lanes)) = next else { return results };
             // A block starts inside the vector: neither factor nor sum overflows.
-            tiles(streams, u128::from(first) + (index * block) as u128, lanes);
+            apply_tiled(streams, u128::from(first) + (index * block) as u128, lanes);
             results.push((index, done(index, lanes)));
         }
     };
@@ -98,8 +98,8 @@ fn run<L: Lane, R: Send>(
 
 /// Applies all streams, tile by tile. Tiles end at multiples of their size in the
 /// stream, so that only the ends of a range are ragged.
-fn tiles<L: Lane>(streams: &[(Stream, Sign)], first: u128, lanes: &mut [L]) {
-    let tile = TILE / L::BYTES;
+fn apply_tiled<L: Lane>(streams: &[(Stream, Sign)], first: u128, lanes: &mut [L]) {
+    let tile = TILE_BYTES / L::BYTES;
     let (mut first, mut rest) = (first, lanes);
     while !rest.is_empty() {
         let length = (tile - (first % tile as u128) as usize).min(rest.len());

@@ -22,19 +22,19 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         let [whitening, rounds @ .., last] = &black_box(keys).0;
         let counter = number.wrapping_mul(16).swap_bytes().cast_signed();
         let base = _mm256_set_epi64x(counter, 0, counter, 0);
-        let base = _mm256_xor_si256(base, twice(whitening));
+        let base = _mm256_xor_si256(base, broadcast_key(whitening));
         let mut state = [base; 8];
         for (pair, state) in (0..).zip(&mut state) {
             let step = _mm256_set_epi64x((2 * pair + 1) << 56, 0, (2 * pair) << 56, 0);
             *state = _mm256_xor_si256(*state, step);
         }
         for round in rounds {
-            let key = twice(round);
+            let key = broadcast_key(round);
             for state in &mut state {
                 *state = _mm256_aesenc_epi128(*state, key);
             }
         }
-        let key = twice(last);
+        let key = broadcast_key(last);
         for (lanes, state) in batch.iter_mut().zip(state) {
             let stream = _mm256_aesenclast_epi128(state, key);
             store(lanes, fold::<L, MINUS>(load(lanes), stream));
@@ -56,7 +56,7 @@ fn fold<L: Lane, const MINUS: bool>(lanes: __m256i, stream: __m256i) -> __m256i 
 /// A round key in both halves.
 #[inline]
 #[target_feature(enable = "avx2")]
-fn twice(key: &[u8; 16]) -> __m256i {
+fn broadcast_key(key: &[u8; 16]) -> __m256i {
     // SAFETY: the reference covers the 16 bytes; no alignment is asked for.
     _mm256_broadcastsi128_si256(unsafe { _mm_loadu_si128(key.as_ptr().cast()) })
 }

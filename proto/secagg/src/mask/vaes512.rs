@@ -21,7 +21,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         let [whitening, rounds @ .., last] = &black_box(keys).0;
         let counter = number.wrapping_mul(BLOCKS as u64).swap_bytes().cast_signed();
         let base = _mm512_set_epi64(counter, 0, counter, 0, counter, 0, counter, 0);
-        let base = _mm512_xor_si512(base, four_times(whitening));
+        let base = _mm512_xor_si512(base, broadcast_key(whitening));
         let mut state = [base; 8];
         // No closure here: it would have this function's features, and so not be inlined into one without them.
         let mut blocks = _mm512_set_epi64(3 << 56, 0, 2 << 56, 0, 1 << 56, 0, 0, 0);
@@ -31,12 +31,12 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
             blocks = _mm512_add_epi64(blocks, four);
         }
         for round in rounds {
-            let key = four_times(round);
+            let key = broadcast_key(round);
             for state in &mut state {
                 *state = _mm512_aesenc_epi128(*state, key);
             }
         }
-        let key = four_times(last);
+        let key = broadcast_key(last);
         for (lanes, state) in group.as_chunks_mut::<64>().0.iter_mut().zip(&state) {
             let stream = _mm512_aesenclast_epi128(*state, key);
             store(lanes, fold::<L, MINUS>(load(lanes), stream));
@@ -58,7 +58,7 @@ fn fold<L: Lane, const MINUS: bool>(lanes: __m512i, stream: __m512i) -> __m512i 
 /// A round key in all four quarters.
 #[inline]
 #[target_feature(enable = "avx512f")]
-fn four_times(key: &[u8; 16]) -> __m512i {
+fn broadcast_key(key: &[u8; 16]) -> __m512i {
     // SAFETY: the reference covers the 16 bytes; no alignment is asked for.
     _mm512_broadcast_i32x4(unsafe { _mm_loadu_si128(key.as_ptr().cast()) })
 }

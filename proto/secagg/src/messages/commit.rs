@@ -97,7 +97,7 @@ pub struct ShareParcel {
 }
 
 impl ShareParcel {
-    const LEAST: usize = 2 + 2 + 1 + 16 + SEALED_SHARES + 32 + 32;
+    const ENCODED_BYTES: usize = 2 + 2 + 1 + 16 + SEALED_SHARES + 32 + 32;
 
     fn write(&self, writer: &mut Writer) {
         writer.u16(self.from.0);
@@ -169,7 +169,11 @@ impl RoundCommit {
     }
 
     /// The hashes that the dealer published of a holder's two shares.
-    pub(crate) fn published(&self, dealer: NodeIndex, holder: NodeIndex) -> Option<[Digest; 2]> {
+    pub(crate) fn published_share_hashes(
+        &self,
+        dealer: NodeIndex,
+        holder: NodeIndex,
+    ) -> Option<[Digest; 2]> {
         if dealer == holder {
             return self.own_share_hashes;
         }
@@ -212,7 +216,7 @@ impl Wire for RoundCommit {
                 1 => Some([reader.digest()?, reader.digest()?]),
                 _ => return Err(DecodeError::Malformed("a flag is neither 0 nor 1")),
             },
-            entries: reader.list(limits.members, 32 + ShareParcel::LEAST, |reader| {
+            entries: reader.list(limits.members, 32 + ShareParcel::ENCODED_BYTES, |reader| {
                 Ok(CommitEntry {
                     sealed_edge: reader.array()?,
                     parcel: ShareParcel::read(reader, limits)?,
@@ -265,7 +269,7 @@ impl Wire for ShareRelay {
         Ok(Self {
             context: reader.digest()?,
             committed: NodeSet::read(reader, limits.members)?,
-            parcels: reader.list(limits.members, ShareParcel::LEAST, |reader| {
+            parcels: reader.list(limits.members, ShareParcel::ENCODED_BYTES, |reader| {
                 ShareParcel::read(reader, limits)
             })?,
             quorum: read_signatures(reader, limits)?,

@@ -63,7 +63,7 @@ pub struct ChunkData {
 
 impl ChunkData {
     /// The lanes of a frame.
-    pub(crate) fn within(frame: Bytes) -> Self {
+    pub(crate) fn from_frame(frame: Bytes) -> Self {
         Self { bytes: frame, start: CHUNK_HEAD }
     }
 }

@@ -38,7 +38,7 @@ impl Uploaded {
                 self.upload.chunks()
             )));
         }
-        let again = self.upload.again_at(turn.first_chunk);
+        let again = self.upload.resume_at(turn.first_chunk);
         let turns = self.turns + 1;
         if turns > MAX_TURNS {
             return Err(Fault::aggregator(format!("asked for the upload {turns} times")));

@@ -16,7 +16,7 @@ use crate::roster::Roster;
 use crate::secret::ChainKey;
 
 use super::config::NodeConfig;
-use super::epoch::Facts;
+use super::epoch::AgreedEpoch;
 
 /// Maximum number of ratchet steps that a node advances at once. A larger jump requires a new epoch.
 pub const MAX_STEPS_AHEAD: u64 = 1 << 16;
@@ -49,10 +49,10 @@ impl NodeEpoch {
     pub(super) fn begin(
         config: &NodeConfig,
         epoch: u32,
-        facts: Facts,
+        facts: AgreedEpoch,
         chains: BTreeMap<NodeIndex, ChainKey>,
     ) -> Self {
-        let Facts { transcript, coin, members, graph } = facts;
+        let AgreedEpoch { transcript, coin, members, graph } = facts;
         Self {
             roster: config.roster.digest(),
             size: config.roster.size(),
@@ -95,8 +95,8 @@ impl NodeEpoch {
 
     /// The peers this node shares a key with.
     #[must_use]
-    pub fn reached(&self) -> NodeSet {
-        NodeSet::of(self.size, self.chains.keys().copied())
+    pub fn keyed_peers(&self) -> NodeSet {
+        NodeSet::from_nodes(self.size, self.chains.keys().copied())
     }
 
     /// Returns the epoch's communication graph.
@@ -124,7 +124,7 @@ impl NodeEpoch {
         writer.u32(round);
         writer.u16(attempt);
         writer.u64(self.step);
-        NodeSet::of(self.size, self.chains.keys().copied()).write(&mut writer);
+        NodeSet::from_nodes(self.size, self.chains.keys().copied()).write(&mut writer);
         for chain in self.chains.values() {
             writer.raw(chain.expose());
         }
@@ -148,7 +148,7 @@ impl NodeEpoch {
         self.me
     }
 
-    pub(super) fn is_of(&self, roster: &Roster) -> bool {
+    pub(super) fn belongs_to(&self, roster: &Roster) -> bool {
         self.roster == roster.digest()
     }
 
@@ -231,7 +231,7 @@ impl NodeEpoch {
             return Err(malformed);
         }
         let last = spent.then_some(last);
-        let graph = Arc::new(Graph::of(&of.thresholds, &coin));
+        let graph = Arc::new(Graph::new(&of.thresholds, &coin));
         Ok(Self {
             roster,
             size,
@@ -272,7 +272,7 @@ mod tests {
             transcript: Digest::ZERO,
             coin: Digest::ZERO,
             members: NodeSet::full(3),
-            graph: Arc::new(Graph::of(&thresholds, &Digest::ZERO)),
+            graph: Arc::new(Graph::new(&thresholds, &Digest::ZERO)),
             max_attempts: None,
             last: None,
             step: 0,

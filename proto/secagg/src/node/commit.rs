@@ -53,7 +53,7 @@ impl NodeRound {
         rng: &mut dyn RngCore,
     ) -> Result<(Self, NodeMessage), Fault> {
         let me = config.me;
-        if epoch.me() != me || !epoch.is_of(&config.roster) {
+        if epoch.me() != me || !epoch.belongs_to(&config.roster) {
             return Err(Fault::misuse("the epoch belongs to another node or roster"));
         }
         let ctx = context(&config.roster, &epoch.transcript(), view, &start.cohort);
@@ -92,7 +92,7 @@ impl Attempt {
     ) -> Result<(), Fault> {
         self.check_signature(start)?;
         if start.epoch != epoch.epoch() {
-            return Err(Fault::differs(format!(
+            return Err(Fault::incompatible(format!(
                 "it opened an attempt in epoch {}, this node is in epoch {}",
                 start.epoch,
                 epoch.epoch()
@@ -100,11 +100,11 @@ impl Attempt {
         }
         self.check_set("invited nodes", &start.cohort, &NodeSet::full(self.config.roster.size()))?;
         let peers = self.peers_in(&start.cohort);
-        let strangers =
-            start.cohort.difference(epoch.members()).union(&peers.difference(&epoch.reached()));
-        if !strangers.is_empty() {
+        let unkeyed_nodes =
+            start.cohort.difference(epoch.members()).union(&peers.difference(&epoch.keyed_peers()));
+        if !unkeyed_nodes.is_empty() {
             return Err(Fault::aggregator(format!(
-                "invited nodes ({strangers}) with which this node shares no key in this epoch"
+                "invited nodes ({unkeyed_nodes}) with which this node shares no key in this epoch"
             )));
         }
         check_view(&start.view, view)?;
@@ -112,7 +112,7 @@ impl Attempt {
             return Err(Fault::misuse("a vector of no lanes"));
         }
         if start.context != self.ctx {
-            return Err(Fault::differs(
+            return Err(Fault::incompatible(
                 "its context differs although every field agrees: it is in another epoch or has another roster",
             ));
         }
@@ -126,7 +126,7 @@ impl Attempt {
     ) -> Result<(Committed, RoundCommit), Fault> {
         let (ctx, me) = (&self.ctx, self.config.me);
         let mut module = ModuleRng;
-        let rng: &mut dyn RngCore = if fips::is_on() { &mut module } else { rng };
+        let rng: &mut dyn RngCore = if fips::is_enabled() { &mut module } else { rng };
         let self_seed = SelfSeed::random(rng);
         let escrow_seed = EscrowSeed::random(rng);
         let threshold = self.config.roster.thresholds.shamir_t;
@@ -186,7 +186,9 @@ fn check_view(theirs: &RoundView, ours: &RoundView) -> Result<(), Fault> {
     ];
     for (name, theirs, ours) in numbers {
         if theirs != ours {
-            return Err(Fault::differs(format!("its {name} is {theirs}, this node's is {ours}")));
+            return Err(Fault::incompatible(format!(
+                "its {name} is {theirs}, this node's is {ours}"
+            )));
         }
     }
     let hashes: [(&str, Digest, Digest); 3] = [
@@ -196,7 +198,9 @@ fn check_view(theirs: &RoundView, ours: &RoundView) -> Result<(), Fault> {
     ];
     for (name, theirs, ours) in hashes {
         if theirs != ours {
-            return Err(Fault::differs(format!("its {name} is {theirs}, this node's is {ours}")));
+            return Err(Fault::incompatible(format!(
+                "its {name} is {theirs}, this node's is {ours}"
+            )));
         }
     }
     Ok(())

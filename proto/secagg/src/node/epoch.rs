@@ -13,12 +13,12 @@ use zeroize::Zeroizing;
 
 use super::chains::NodeEpoch;
 use super::config::NodeConfig;
-use crate::agreement::{Direction, EpochKeys, confirmation, encapsulate, first_link};
+use crate::agreement::{Direction, EpochKeys, confirmation, derive_first_chain_key, encapsulate};
 use crate::digest::Digest;
 use crate::fault::Fault;
 use crate::graph::Graph;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::keys::same;
+use crate::keys::constant_time_eq;
 use crate::messages::{
     EpochDone, EpochHello, EpochHellos, EpochKem, EpochKems, EpochPeers, EpochReveal, EpochStart,
     HelloEntry, KEM_CIPHERTEXT, KemParcel, NodeMessage, SignedMessage as _, coin_commitment,
@@ -28,7 +28,7 @@ use crate::secret::{ChainKey, KemSecret, SharedPoint};
 
 /// A node that has sent its epoch keys and waits for the roll (the list of all hello messages).
 pub struct NodeEpochHello {
-    base: Base,
+    base: EpochSetup,
     keys: EpochKeys,
     coin: Zeroizing<[u8; 32]>,
     entry: HelloEntry,
@@ -63,7 +63,7 @@ impl NodeEpochHello {
         .signed_by(&config.identity, &context);
         let hello = EpochHello { context, entry: entry.clone(), keys: public };
         let excluded = start.excluded.clone();
-        let base = Base { config: config.clone(), epoch: start.epoch, context, excluded };
+        let base = EpochSetup { config: config.clone(), epoch: start.epoch, context, excluded };
         Ok((Self { base, keys, coin, entry }, hello.into()))
     }
 
@@ -89,7 +89,7 @@ impl NodeEpochHello {
 
 /// A node that has accepted the roll and waits for the coins and its peers' keys.
 pub struct NodeEpochPeers {
-    base: Base,
+    base: EpochSetup,
     keys: EpochKeys,
     roll: Digest,
     hellos: BTreeMap<NodeIndex, HelloEntry>,
@@ -107,7 +107,7 @@ impl NodeEpochPeers {
         let (graph, transcript, coin) = base.graph(&roll, &hellos, &message.coins)?;
         let me = base.config.me;
         let size = base.config.roster.size();
-        let members = NodeSet::of(size, hellos.keys().copied());
+        let members = NodeSet::from_nodes(size, hellos.keys().copied());
         let peers = graph.peers(me).intersection(&members);
         if !message.keys.iter().map(|(node, _)| *node).eq(peers.iter()) {
             return Err(Fault::aggregator("passed on other keys than those of this node's peers"));
@@ -151,7 +151,7 @@ impl NodeEpochPeers {
         let next = NodeEpochKem {
             base,
             keys,
-            facts: Facts { transcript, coin, members, graph: Arc::new(graph) },
+            facts: AgreedEpoch { transcript, coin, members, graph: Arc::new(graph) },
             outbound,
         };
         Ok((next, sent.into()))
@@ -161,9 +161,9 @@ impl NodeEpochPeers {
 /// A node that has encapsulated to its peers and waits for the encapsulations to
 /// itself.
 pub struct NodeEpochKem {
-    base: Base,
+    base: EpochSetup,
     keys: EpochKeys,
-    facts: Facts,
+    facts: AgreedEpoch,
     outbound: BTreeMap<NodeIndex, Outbound>,
 }
 
@@ -211,24 +211,25 @@ impl NodeEpochKem {
                 &secret,
                 &mine.point,
             )?;
-            if !same(&expected, &parcel.confirmation) {
+            if !constant_time_eq(&expected, &parcel.confirmation) {
                 without.insert(from);
                 continue;
             }
             let outward =
                 Direction { from: config.me, ciphertext: &mine.ciphertext, secret: &mine.secret };
             let inward = Direction { from, ciphertext: &parcel.ciphertext, secret: &secret };
-            chains.insert(from, first_link(&transcript, &outward, &inward, &mine.point)?);
+            chains
+                .insert(from, derive_first_chain_key(&transcript, &outward, &inward, &mine.point)?);
         }
         let thresholds = config.roster.thresholds;
-        let (reached, least) = if facts.graph.is_complete() {
+        let (reached, min_nodes) = if facts.graph.is_complete() {
             (chains.len() + 1, thresholds.u_min)
         } else {
             (chains.len(), thresholds.shamir_t)
         };
-        if reached < usize::from(least) {
+        if reached < usize::from(min_nodes) {
             let what = format!(
-                "an epoch in which this node reaches {reached} nodes, fewer than {least}; not \
+                "an epoch in which this node reaches {reached} nodes, fewer than {min_nodes}; not \
                  confirmed: {without}"
             );
             return Err(Fault::disputed(without.iter().next(), what));
@@ -248,21 +249,21 @@ struct Outbound {
 }
 
 /// The public values on which all members of an epoch agree.
-pub(super) struct Facts {
+pub(super) struct AgreedEpoch {
     pub(super) transcript: Digest,
     pub(super) coin: Digest,
     pub(super) members: NodeSet,
     pub(super) graph: Arc<Graph>,
 }
 
-struct Base {
+struct EpochSetup {
     config: NodeConfig,
     epoch: u32,
     context: Digest,
     excluded: NodeSet,
 }
 
-impl Base {
+impl EpochSetup {
     fn check_context(&self, found: Digest) -> Result<(), Fault> {
         if found == self.context {
             return Ok(());
@@ -285,7 +286,9 @@ impl Base {
                 )));
             }
             let Some(key) = self.config.roster.member(from) else {
-                return Err(Fault::aggregator(format!("listed node {from}, which is not on the roster")));
+                return Err(Fault::aggregator(format!(
+                    "listed node {from}, which is not on the roster"
+                )));
             };
             if !hello.is_signed_by(key, &self.context) {
                 return Err(Fault::aggregator(format!(
@@ -300,10 +303,10 @@ impl Base {
         if !hellos.contains(own) {
             return Err(Fault::aggregator("left out or changed this node's own epoch keys"));
         }
-        let least = usize::from(self.config.roster.thresholds.u_min);
-        if hellos.len() < least {
+        let min_nodes = usize::from(self.config.roster.thresholds.u_min);
+        if hellos.len() < min_nodes {
             return Err(Fault::aggregator(format!(
-                "began an epoch with {} nodes, fewer than u_min = {least}",
+                "began an epoch with {} nodes, fewer than u_min = {min_nodes}",
                 hellos.len()
             )));
         }
@@ -323,7 +326,7 @@ impl Base {
                 return Err(Fault::aggregator("sent coins where the graph needs none"));
             }
             let coin = Digest::ZERO;
-            return Ok((Graph::of(thresholds, &coin), transcript(roll, &coin), coin));
+            return Ok((Graph::new(thresholds, &coin), transcript(roll, &coin), coin));
         }
         if !coins.iter().map(|(node, _)| *node).eq(hellos.keys().copied()) {
             return Err(Fault::aggregator("sent other coins than those of the nodes in the epoch"));
@@ -337,6 +340,6 @@ impl Base {
             }
         }
         let coin = joint_coin(roll, coins);
-        Ok((Graph::of(thresholds, &coin), transcript(roll, &coin), coin))
+        Ok((Graph::new(thresholds, &coin), transcript(roll, &coin), coin))
     }
 }

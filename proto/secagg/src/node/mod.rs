@@ -185,7 +185,7 @@ impl NodeRound {
             }
         }
         let step = self.step(message);
-        self.settle(step)
+        self.apply_transition(step)
     }
 
     /// Supplies the clipped, quantised and noisy vector, which must have the round's length and lane width. Nothing
@@ -200,7 +200,7 @@ impl NodeRound {
             State::AwaitingVector(state) => state.provide(&self.attempt, x),
             other => Err(misuse("a vector", &other)),
         };
-        self.settle(step)
+        self.apply_transition(step)
     }
 
     /// Releases the masked vector. Call this only after the budget charge is durable.
@@ -213,7 +213,7 @@ impl NodeRound {
             State::AwaitingCharge(state) => state.release(&self.attempt),
             other => Err(misuse("a release", &other)),
         };
-        self.settle(step)
+        self.apply_transition(step)
     }
 
     /// Signs the state that this node computed from the sum.
@@ -227,7 +227,7 @@ impl NodeRound {
             State::Opened(state) => state.attest(&self.attempt, state_hash),
             other => Err(misuse("a state", &other)),
         };
-        self.settle(step)
+        self.apply_transition(step)
     }
 
     /// The context of the attempt.
@@ -278,7 +278,7 @@ impl NodeRound {
                 state.on_result(attempt, &result)
             }
             (State::Opened(state), ServerMessage::ResultQc(quorum)) => {
-                Ok((state.remember(quorum), Vec::new()))
+                Ok((state.store_early_certificate(quorum), Vec::new()))
             }
             (State::Attested(state), ServerMessage::ResultQc(quorum)) => {
                 state.on_quorum(attempt, quorum)
@@ -303,7 +303,7 @@ impl NodeRound {
         }
     }
 
-    fn settle(&mut self, transition: Transition) -> Result<Vec<NodeOutput>, Fault> {
+    fn apply_transition(&mut self, transition: Transition) -> Result<Vec<NodeOutput>, Fault> {
         let (state, outputs) = transition?;
         self.state = state;
         Ok(outputs)

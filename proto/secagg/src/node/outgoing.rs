@@ -26,7 +26,7 @@ impl Upload {
     }
 
     /// Returns the same upload, resumed at `first_chunk`.
-    pub(super) fn again_at(&self, first_chunk: u32) -> Self {
+    pub(super) fn resume_at(&self, first_chunk: u32) -> Self {
         Self { next: first_chunk, ..self.clone() }
     }
 
@@ -94,7 +94,7 @@ mod tests {
         let (granted_hash, root) = (context, context);
         let done = MaskedDone { context, granted_hash, root, signature: [7; 64] };
         let upload = Upload::new(context, chunks, done);
-        for upload in [upload.clone(), upload.again_at(1), upload.again_at(2)] {
+        for upload in [upload.clone(), upload.resume_at(1), upload.resume_at(2)] {
             let encoded: Vec<Bytes> = upload.clone().map(|m| m.encode().into()).collect();
             assert_eq!(upload.into_frames().collect::<Vec<_>>(), encoded);
         }

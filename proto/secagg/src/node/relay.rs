@@ -10,7 +10,7 @@ use super::{Attempt, NodeOutput, State, Transition};
 use crate::dealing::SharePair;
 use crate::fault::Fault;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::keys::same;
+use crate::keys::constant_time_eq;
 use crate::messages::{
     Complaint, ShareParcel, ShareRelay, SignedMessage as _, check_quorum, quorum_statement,
 };
@@ -111,7 +111,7 @@ fn open_parcel(
     if attempt.graph.slot(from, me) != Some(parcel.slot) {
         return Ok(Err("the shares are for another slot than the graph gives this node"));
     }
-    if !same(&keys.edge.tag(ctx), &parcel.edge_tag) {
+    if !constant_time_eq(&keys.edge.tag(ctx), &parcel.edge_tag) {
         return Ok(Err("the published tag is of another edge key than the pair's"));
     }
     let Some(pair) = SharePair::open(&keys.opening, ctx, from, me, &parcel.sealed_shares)? else {

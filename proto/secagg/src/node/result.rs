@@ -47,7 +47,8 @@ impl Revealed {
             )));
         }
         let Self { survivors, manifest, sum, .. } = self;
-        let next = Opened { survivors: survivors.clone(), manifest, sum_root, early: None };
+        let next =
+            Opened { survivors: survivors.clone(), manifest, sum_root, early_certificate: None };
         Ok((State::Opened(next), vec![NodeOutput::Opened { sum, survivors, sum_root }]))
     }
 }
@@ -57,19 +58,19 @@ pub(super) struct Opened {
     survivors: NodeSet,
     manifest: Digest,
     sum_root: Digest,
-    early: Option<ResultQc>,
+    early_certificate: Option<ResultQc>,
 }
 
 impl Opened {
     /// Stores a certificate that arrived before this node computed its state. It is verified once the state is
     /// available.
-    pub(super) fn remember(mut self, quorum: ResultQc) -> State {
-        self.early = Some(quorum);
+    pub(super) fn store_early_certificate(mut self, quorum: ResultQc) -> State {
+        self.early_certificate = Some(quorum);
         State::Opened(self)
     }
 
     pub(super) fn attest(self, attempt: &Attempt, state_hash: Digest) -> Transition {
-        let Self { survivors, manifest, sum_root, early } = self;
+        let Self { survivors, manifest, sum_root, early_certificate: early } = self;
         let ack = ResultAck {
             context: attempt.ctx,
             manifest,
@@ -109,7 +110,7 @@ impl Attested {
             )));
         }
         if quorum.state_hash != self.state_hash {
-            return Err(Fault::differs(format!(
+            return Err(Fault::incompatible(format!(
                 "a quorum arrived at state {}, this node at {} from the same sum",
                 quorum.state_hash, self.state_hash
             )));

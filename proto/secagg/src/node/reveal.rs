@@ -10,7 +10,7 @@ use crate::dealing::SharePair;
 use crate::digest::Digest;
 use crate::fault::Fault;
 use crate::ids::{NodeIndex, NodeSet};
-use crate::keys::same;
+use crate::keys::constant_time_eq;
 use crate::messages::{
     RevealedEscrowShare, RevealedSelfShare, SignedMessage as _, SurvivorQc, UnmaskShares,
     named_signers, verify_quorum,
@@ -59,9 +59,9 @@ impl Acknowledged {
                 .get(&node)
                 .ok_or_else(|| Fault::misuse(format!("this node holds no share of node {node}")))?;
             if self.survivors.contains(node) {
-                self_shares.push((node, RevealedSelfShare(*pair.of_self.expose())));
+                self_shares.push((node, RevealedSelfShare(*pair.self_share.expose())));
             } else {
-                escrow_shares.push((node, RevealedEscrowShare(*pair.of_escrow.expose())));
+                escrow_shares.push((node, RevealedEscrowShare(*pair.escrow_share.expose())));
             }
         }
         let shares =
@@ -89,7 +89,7 @@ impl Acknowledged {
                 Some(key) => key.tag(*node, me, &self.manifest)?,
                 None => return Err(Fault::misuse(format!("no tag key towards node {node}"))),
             };
-            if !same(&expected, tag) {
+            if !constant_time_eq(&expected, tag) {
                 wrong.insert(*node);
             }
         }

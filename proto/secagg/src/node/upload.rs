@@ -23,7 +23,7 @@ use crate::messages::{
 };
 use crate::packing::{self, Word};
 use crate::secret::{AckKey, EdgeKey, SelfSeed};
-use crate::vector::{VectorKind, chunk_hash, root_of};
+use crate::vector::{VectorKind, chunk_hash, root_from_chunk_hashes};
 
 /// A node that holds its peers' shares and waits for its own vector.
 pub(super) struct AwaitingVector {
@@ -85,7 +85,7 @@ impl Ready {
         };
         drop(masks);
         let (frames, hashes): (Vec<Bytes>, Vec<Digest>) = packed.into_iter().unzip();
-        let root = root_of(VectorKind::Masked, &attempt.ctx, attempt.shape, &hashes);
+        let root = root_from_chunk_hashes(VectorKind::Masked, &attempt.ctx, attempt.shape, &hashes);
         let frames = Arc::new(frames);
         Ok((State::Masked(Masked { granted, frames, root, held, ack_keys }), Vec::new()))
     }
@@ -101,7 +101,7 @@ fn mask_and_pack<W: Lane + Word>(
     mask::apply_all_then(masks, words, CHUNK_LANES, attempt.config.threads, |index, chunk| {
         let number = u32::try_from(index).unwrap_or(u32::MAX);
         let head = MaskedChunk::head(ctx, number, bits.packed_bytes(chunk.len()));
-        let frame = packing::pack_behind(&head, bits, chunk);
+        let frame = packing::pack_with_prefix(&head, bits, chunk);
         let packed = frame.get(CHUNK_HEAD..).unwrap_or_default();
         let hash = chunk_hash(VectorKind::Masked, ctx, index, packed);
         (frame.into(), hash)

@@ -23,7 +23,7 @@ pub(super) struct Urn {
 impl Urn {
     /// The smallest q such that more than q drawn balls are marked with
     /// probability at most `bound`, which must be above `2^-900`.
-    pub(super) fn exceeded_at_most(self, bound: f64) -> u16 {
+    pub(super) fn upper_quantile(self, bound: f64) -> u16 {
         let weights = self.weights();
         let whole: f64 = weights.iter().map(|(_, weight)| weight).sum();
         let mut tail = 0.0;
@@ -41,22 +41,23 @@ impl Urn {
     fn weights(self) -> Vec<(u16, f64)> {
         let Self { population, draws, .. } = self;
         let marked = self.marked.min(population);
-        let least = draws.saturating_sub(population - marked);
-        let most = draws.min(marked);
+        let min_marked = draws.saturating_sub(population - marked);
+        let max_marked = draws.min(marked);
         // The mode: floor((draws + 1)(marked + 1) / (population + 2)).
         let peak = (u32::from(draws) + 1) * (u32::from(marked) + 1) / (u32::from(population) + 2);
-        let peak = u16::try_from(peak).unwrap_or(most).clamp(least, most.max(least));
+        let peak =
+            u16::try_from(peak).unwrap_or(max_marked).clamp(min_marked, max_marked.max(min_marked));
 
-        let mut weights = Vec::with_capacity(usize::from(most) + 1);
+        let mut weights = Vec::with_capacity(usize::from(max_marked) + 1);
         let mut weight = 1.0;
         weights.push((peak, weight));
-        for x in (least..peak).rev() {
+        for x in (min_marked..peak).rev() {
             weight /= self.ratio(x);
             weights.push((x, weight));
         }
         weights.reverse();
         weight = 1.0;
-        for x in peak..most {
+        for x in peak..max_marked {
             weight *= self.ratio(x);
             weights.push((x + 1, weight));
         }
@@ -85,7 +86,7 @@ mod tests {
 
     /// By exact counting: the smallest q with `P(X > q) < 2^-bits`; a tail just on
     /// the bound counts as above it.
-    fn counted(urn: Urn, bits: u32) -> u16 {
+    fn exact_quantile(urn: Urn, bits: u32) -> u16 {
         let all = choose(urn.population, urn.draws);
         let mut tail = 0u128;
         for x in (0..=urn.draws).rev() {
@@ -106,8 +107,8 @@ mod tests {
                 for draws in (1..=population).step_by(4) {
                     let urn = Urn { population, marked, draws };
                     for bits in [1u32, 5, 20, 40] {
-                        let q = urn.exceeded_at_most(0.5f64.powi(bits.cast_signed()));
-                        assert_eq!(q, counted(urn, bits), "{urn:?}, 2^-{bits}");
+                        let q = urn.upper_quantile(0.5f64.powi(bits.cast_signed()));
+                        assert_eq!(q, exact_quantile(urn, bits), "{urn:?}, 2^-{bits}");
                         informative += u32::from(q < draws.min(marked));
                     }
                 }
@@ -118,7 +119,7 @@ mod tests {
 
     #[test]
     fn certain_outcomes() {
-        let all = |marked, draws| Urn { population: 10, marked, draws }.exceeded_at_most(1e-9);
+        let all = |marked, draws| Urn { population: 10, marked, draws }.upper_quantile(1e-9);
         assert_eq!(all(0, 4), 0);
         assert_eq!(all(10, 4), 4);
         assert_eq!(all(3, 10), 3);
@@ -129,8 +130,8 @@ mod tests {
     fn a_tail_on_its_bound_is_on_the_safe_side() {
         // P(X > 0) is exactly 1/4: the margin makes it count as above.
         let urn = Urn { population: 4, marked: 1, draws: 1 };
-        assert_eq!(urn.exceeded_at_most(0.25), 1);
-        assert_eq!(urn.exceeded_at_most(0.25 * (1.0 + 4.0 * ROUNDING)), 0);
+        assert_eq!(urn.upper_quantile(0.25), 1);
+        assert_eq!(urn.upper_quantile(0.25 * (1.0 + 4.0 * ROUNDING)), 0);
     }
 
     #[test]
@@ -138,7 +139,7 @@ mod tests {
         for marked in [1, 254, 1000, 1999] {
             for draws in [1, 127, 254] {
                 let urn = Urn { population: 2000, marked, draws };
-                let q = urn.exceeded_at_most(1e-20);
+                let q = urn.upper_quantile(1e-20);
                 assert!(f64::from(q) >= f64::from(marked) * f64::from(draws) / 2000.0 - 1.0);
                 assert!(urn.weights().iter().all(|(_, weight)| weight.is_finite()));
             }

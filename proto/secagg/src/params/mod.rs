@@ -111,7 +111,7 @@ impl Thresholds {
         let mut thresholds =
             Self::without_graph(n, corrupt_fraction, dropout_fraction, min_survivors)?;
         let (corrupt, missing) = (thresholds.corrupt, n - thresholds.u_min);
-        let solved = sparse::smallest(n, corrupt, missing, sparse::SHIPPED)
+        let solved = sparse::solve_min_degree(n, corrupt, missing, sparse::SHIPPED)
             .ok_or(ParameterError::NoGraph { n, corrupt, missing, most: sparse::MAX_DEGREE })?;
         (thresholds.degree, thresholds.shamir_t) = solved;
         thresholds.check()?;
@@ -152,40 +152,45 @@ impl Thresholds {
         if !(least..=most).contains(&n) {
             return Err(ParameterError::RosterSize { n, graph, least, most });
         }
-        if !complete && !sparse::is_degree(self.degree, n) {
+        if !complete && !sparse::is_valid_degree(self.degree, n) {
             let most = sparse::MAX_DEGREE.min(n - 2);
             return Err(ParameterError::Degree { degree: self.degree, n, most });
         }
         if self.u_min > n {
             return Err(ParameterError::Unreachable { u_min: self.u_min, n });
         }
-        let quorum = quorum_of(n, self.corrupt);
-        at_least("quorum", self.quorum, quorum, "two quorums must share an honest node")?;
-        at_least(
+        let quorum = quorum_size(n, self.corrupt);
+        require_at_least("quorum", self.quorum, quorum, "two quorums must share an honest node")?;
+        require_at_least(
             "u_min",
             self.u_min,
             self.quorum,
             "as many nodes must agree on the survivors as make a quorum",
         )?;
-        at_least(
+        require_at_least(
             "u_min",
             self.u_min,
             self.corrupt.saturating_add(2),
             "a sum must hide an honest node among at least one other honest node",
         )?;
         if complete {
-            at_least(
+            require_at_least(
                 "shamir_t",
                 self.shamir_t,
                 self.quorum,
                 "only those who agree on one set of survivors may open a seed",
             )?;
-            at_least("u_min", self.u_min, self.shamir_t, "the survivors must be able to open seeds")
+            require_at_least(
+                "u_min",
+                self.u_min,
+                self.shamir_t,
+                "the survivors must be able to open seeds",
+            )
         } else {
-            at_least(
+            require_at_least(
                 "shamir_t",
                 self.shamir_t,
-                sparse::least_shamir_t(n, self.corrupt, self.degree, sparse::SHIPPED),
+                sparse::min_shamir_t(n, self.corrupt, self.degree, sparse::SHIPPED),
                 "with fewer the corrupt neighbours of a node could open what they must not",
             )?;
             if self.shamir_t > self.degree {
@@ -235,7 +240,7 @@ impl Thresholds {
             }
         }
         let corrupt = ceil_of_product(corrupt_fraction, n);
-        let quorum = quorum_of(n, corrupt);
+        let quorum = quorum_size(n, corrupt);
         let expected = ceil_of_product(1.0 - dropout_fraction, n);
         let u_min = quorum.max(min_survivors).max(expected);
         if (2..=MAX_ROSTER).contains(&n) && u_min > n {
@@ -245,7 +250,7 @@ impl Thresholds {
     }
 }
 
-fn at_least(
+fn require_at_least(
     name: &'static str,
     value: u16,
     least: u16,
@@ -257,7 +262,7 @@ fn at_least(
     Ok(())
 }
 
-fn quorum_of(n: u16, corrupt: u16) -> u16 {
+fn quorum_size(n: u16, corrupt: u16) -> u16 {
     n.saturating_add(corrupt) / 2 + 1
 }
 
@@ -265,6 +270,6 @@ fn quorum_of(n: u16, corrupt: u16) -> u16 {
 /// noise (`0.2 * 10 = 2.0000000000000004`) counts as that whole number.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 fn ceil_of_product(fraction: f64, n: u16) -> u16 {
-    const NOISE: f64 = 1e-9;
-    (fraction * f64::from(n) - NOISE).ceil().max(0.0) as u16
+    const ROUNDING_TOLERANCE: f64 = 1e-9;
+    (fraction * f64::from(n) - ROUNDING_TOLERANCE).ceil().max(0.0) as u16
 }

@@ -50,15 +50,15 @@ pub(super) struct Convention {
 pub(super) const SHIPPED: Convention = Convention { security_bits: 41 + 6, own_shares: 0 };
 
 /// Whether a sparse graph of `n` nodes can have this many neighbours a node.
-pub(super) fn is_degree(degree: u16, n: u16) -> bool {
+pub(super) fn is_valid_degree(degree: u16, n: u16) -> bool {
     (2..=MAX_DEGREE).contains(&degree) && degree.is_multiple_of(2) && degree.saturating_add(1) < n
 }
 
 /// The least `shamir_t` that protects `n` nodes with `corrupt` corrupt ones
 /// among them in the graph of this degree.
-pub(super) fn least_shamir_t(n: u16, corrupt: u16, degree: u16, convention: Convention) -> u16 {
-    let bound = share_of(n, convention.security_bits + 1);
-    let among = |draws| Urn { population: n, marked: corrupt, draws }.exceeded_at_most(bound);
+pub(super) fn min_shamir_t(n: u16, corrupt: u16, degree: u16, convention: Convention) -> u16 {
+    let bound = per_node_bound(n, convention.security_bits + 1);
+    let among = |draws| Urn { population: n, marked: corrupt, draws }.upper_quantile(bound);
     let half = degree / 2;
     let (q_k, q_half) = (among(degree), among(half));
     // ceil((q_k + k - 1.25) / 2) in whole numbers.
@@ -68,21 +68,23 @@ pub(super) fn least_shamir_t(n: u16, corrupt: u16, degree: u16, convention: Conv
 
 /// The smallest degree, with its least `shamir_t`, that also lets a round end
 /// when `missing` nodes are missing; `None` if there is none.
-pub(super) fn smallest(
+pub(super) fn solve_min_degree(
     n: u16,
     corrupt: u16,
     missing: u16,
     convention: Convention,
 ) -> Option<(u16, u16)> {
-    let bound = share_of(n, CORRECTNESS_BITS);
-    (2..=MAX_DEGREE).step_by(2).take_while(|degree| is_degree(*degree, n)).find_map(|degree| {
-        let shamir_t = least_shamir_t(n, corrupt, degree, convention);
-        let lost = Urn { population: n, marked: missing, draws: degree }.exceeded_at_most(bound);
-        (shamir_t + lost <= degree + convention.own_shares).then_some((degree, shamir_t))
-    })
+    let bound = per_node_bound(n, CORRECTNESS_BITS);
+    (2..=MAX_DEGREE).step_by(2).take_while(|degree| is_valid_degree(*degree, n)).find_map(
+        |degree| {
+            let shamir_t = min_shamir_t(n, corrupt, degree, convention);
+            let lost = Urn { population: n, marked: missing, draws: degree }.upper_quantile(bound);
+            (shamir_t + lost <= degree + convention.own_shares).then_some((degree, shamir_t))
+        },
+    )
 }
 
 /// `2^-bits / n`, for fewer than 64 bits.
-fn share_of(n: u16, bits: u32) -> f64 {
+fn per_node_bound(n: u16, bits: u32) -> f64 {
     1.0 / (1u64 << bits) as f64 / f64::from(n)
 }

@@ -3,10 +3,15 @@
 
 use proptest::prelude::*;
 
-use super::sparse::{Convention, smallest};
+use super::sparse::{Convention, solve_min_degree};
 use super::*;
 
-fn of(n: u16, gamma: f64, delta: f64, floor: u16) -> Result<Thresholds, ParameterError> {
+fn thresholds_for(
+    n: u16,
+    gamma: f64,
+    delta: f64,
+    floor: u16,
+) -> Result<Thresholds, ParameterError> {
     Thresholds::solve(n, gamma, delta, floor)
 }
 
@@ -15,7 +20,7 @@ fn examples_of_the_design() {
     for (n, gamma, corrupt, quorum) in
         [(5, 0.2, 1, 4), (10, 0.2, 2, 7), (100, 0.2, 20, 61), (10, 0.0, 0, 6), (3, 0.3, 1, 3)]
     {
-        let thresholds = of(n, gamma, 0.5, 0).unwrap();
+        let thresholds = thresholds_for(n, gamma, 0.5, 0).unwrap();
         assert_eq!((thresholds.corrupt, thresholds.quorum), (corrupt, quorum), "n={n}");
         assert_eq!(thresholds.shamir_t, quorum);
         assert_eq!(thresholds.degree, n - 1);
@@ -25,40 +30,40 @@ fn examples_of_the_design() {
 
 #[test]
 fn survivor_floor_is_the_largest_of_three() {
-    assert_eq!(of(5, 0.2, 0.2, 4).unwrap().u_min, 4);
-    assert_eq!(of(5, 0.2, 0.2, 5).unwrap().u_min, 5);
-    assert_eq!(of(10, 0.2, 0.3, 5).unwrap().u_min, 7);
-    assert_eq!(of(10, 0.2, 0.1, 5).unwrap().u_min, 9);
-    assert_eq!(of(100, 0.2, 0.1, 5).unwrap().u_min, 90);
-    assert_eq!(of(10, 0.2, 0.3, 5).unwrap().tolerated_dropouts(10), 3);
-    assert_eq!(of(10, 0.2, 0.3, 5).unwrap().tolerated_dropouts(6), 0);
-    assert_eq!(of(200, 0.2, 0.1, 5).unwrap().u_min, 180);
-    assert_eq!(of(200, 0.2, 0.1, 195).unwrap().u_min, 195);
-    assert_eq!(of(200, 0.33, 0.1, 5).unwrap().tolerated_dropouts(200), 20);
+    assert_eq!(thresholds_for(5, 0.2, 0.2, 4).unwrap().u_min, 4);
+    assert_eq!(thresholds_for(5, 0.2, 0.2, 5).unwrap().u_min, 5);
+    assert_eq!(thresholds_for(10, 0.2, 0.3, 5).unwrap().u_min, 7);
+    assert_eq!(thresholds_for(10, 0.2, 0.1, 5).unwrap().u_min, 9);
+    assert_eq!(thresholds_for(100, 0.2, 0.1, 5).unwrap().u_min, 90);
+    assert_eq!(thresholds_for(10, 0.2, 0.3, 5).unwrap().tolerated_dropouts(10), 3);
+    assert_eq!(thresholds_for(10, 0.2, 0.3, 5).unwrap().tolerated_dropouts(6), 0);
+    assert_eq!(thresholds_for(200, 0.2, 0.1, 5).unwrap().u_min, 180);
+    assert_eq!(thresholds_for(200, 0.2, 0.1, 195).unwrap().u_min, 195);
+    assert_eq!(thresholds_for(200, 0.33, 0.1, 5).unwrap().tolerated_dropouts(200), 20);
 }
 
 #[test]
 fn nonsense_is_refused() {
-    assert!(of(4, 0.0, 0.2, 5).is_err());
-    assert!(of(1, 0.0, 0.2, 0).is_err());
-    assert!(of(0, 0.0, 0.2, 0).is_err());
+    assert!(thresholds_for(4, 0.0, 0.2, 5).is_err());
+    assert!(thresholds_for(1, 0.0, 0.2, 0).is_err());
+    assert!(thresholds_for(0, 0.0, 0.2, 0).is_err());
     assert!(Thresholds::complete_graph(129, 0.0, 0.2, 0).is_err());
     assert!(Thresholds::sparse_graph(128, 0.0, 0.2, 0).is_err());
-    assert!(of(2000, 0.0, 0.2, 0).is_ok());
-    assert!(of(2001, 0.0, 0.2, 0).is_err());
-    assert!(of(u16::MAX, 0.5, 0.2, 0).is_err());
-    assert!(of(60_000, 0.1, 0.2, 65_000).is_err());
-    assert!(of(200, 0.1, 0.2, 65_000).is_err());
-    assert!(of(10, f64::NAN, 0.2, 0).is_err());
-    assert!(of(10, 1.0, 0.2, 0).is_err());
-    assert!(of(200, 0.1, -0.1, 0).is_err());
-    assert!(of(3, 0.6, 0.5, 0).is_err(), "one honest node's vector would be the sum");
-    assert!(of(200, 0.995, 0.0, 0).is_err());
+    assert!(thresholds_for(2000, 0.0, 0.2, 0).is_ok());
+    assert!(thresholds_for(2001, 0.0, 0.2, 0).is_err());
+    assert!(thresholds_for(u16::MAX, 0.5, 0.2, 0).is_err());
+    assert!(thresholds_for(60_000, 0.1, 0.2, 65_000).is_err());
+    assert!(thresholds_for(200, 0.1, 0.2, 65_000).is_err());
+    assert!(thresholds_for(10, f64::NAN, 0.2, 0).is_err());
+    assert!(thresholds_for(10, 1.0, 0.2, 0).is_err());
+    assert!(thresholds_for(200, 0.1, -0.1, 0).is_err());
+    assert!(thresholds_for(3, 0.6, 0.5, 0).is_err(), "one honest node's vector would be the sum");
+    assert!(thresholds_for(200, 0.995, 0.0, 0).is_err());
 }
 
 #[test]
 fn weakened_thresholds_are_refused() {
-    let good = of(10, 0.2, 0.3, 5).unwrap();
+    let good = thresholds_for(10, 0.2, 0.3, 5).unwrap();
     assert!(good.check().is_ok());
     assert!(Thresholds { quorum: 6, ..good }.check().is_err());
     assert!(Thresholds { shamir_t: 6, ..good }.check().is_err());
@@ -72,7 +77,7 @@ fn weakened_thresholds_are_refused() {
 
 #[test]
 fn weakened_sparse_thresholds_are_refused() {
-    let good = of(200, 0.2, 0.1, 5).unwrap();
+    let good = thresholds_for(200, 0.2, 0.1, 5).unwrap();
     let Thresholds { n, corrupt, quorum, shamir_t, u_min, degree } = good;
     assert_eq!(good.check(), Ok(()));
     for weak in [
@@ -112,7 +117,7 @@ fn the_table_of_the_design_is_reproduced() {
     for (n, row) in table {
         for ((gamma, delta), cell) in CELLS.into_iter().zip(row) {
             let floor = |fraction: f64| (fraction * f64::from(n) + 1e-9).floor() as u16;
-            let solved = smallest(n, floor(gamma), floor(delta), DESIGN);
+            let solved = solve_min_degree(n, floor(gamma), floor(delta), DESIGN);
             assert_eq!(solved, Some(cell), "n={n} gamma={gamma} delta={delta}");
         }
     }
@@ -130,7 +135,7 @@ fn shipped_values() {
     ];
     for (n, row) in table {
         for ((gamma, delta), (degree, shamir_t)) in CELLS.into_iter().zip(row) {
-            let thresholds = of(n, gamma, delta, 5).unwrap();
+            let thresholds = thresholds_for(n, gamma, delta, 5).unwrap();
             assert_eq!((thresholds.degree, thresholds.shamir_t), (degree, shamir_t), "n={n}");
             assert_eq!(thresholds.check(), Ok(()));
             let weak = Thresholds { shamir_t: shamir_t - 1, ..thresholds };
@@ -149,12 +154,12 @@ fn half_the_sum_is_the_third_term() {
 #[test]
 fn operators_are_told_what_to_change() {
     let sentence = |result: Result<Thresholds, ParameterError>| result.unwrap_err().to_string();
-    let too_much = sentence(of(1000, 0.33, 0.3, 5));
+    let too_much = sentence(thresholds_for(1000, 0.33, 0.3, 5));
     assert!(too_much.contains("330 corrupt") && too_much.contains("300 may be missing"));
     assert!(too_much.contains("lower the dropout fraction"), "{too_much}");
-    let floor = sentence(of(4, 0.0, 0.2, 5));
+    let floor = sentence(thresholds_for(4, 0.0, 0.2, 5));
     assert!(floor.contains("enrol more nodes, or lower the survivor floor"), "{floor}");
-    let good = of(200, 0.2, 0.1, 5).unwrap();
+    let good = thresholds_for(200, 0.2, 0.1, 5).unwrap();
     let weak = Thresholds { shamir_t: 50, ..good }.check().unwrap_err().to_string();
     assert!(weak.starts_with("shamir_t is 50, it must be at least 90: "), "{weak}");
     let odd = Thresholds { degree: 111, ..good }.check().unwrap_err().to_string();
@@ -163,7 +168,7 @@ fn operators_are_told_what_to_change() {
 
 #[test]
 fn the_fractions_that_are_recommended_fit_every_roster() {
-    let refused = of(400, 0.2, 0.2, 5).unwrap_err().to_string();
+    let refused = thresholds_for(400, 0.2, 0.2, 5).unwrap_err().to_string();
     for (gamma, delta, words) in [
         (0.2, 0.1, "0.1 with a corrupt fraction of 0.2"),
         (0.1, 0.15, "0.15 with 0.1,"),
@@ -171,14 +176,17 @@ fn the_fractions_that_are_recommended_fit_every_roster() {
     ] {
         assert!(refused.contains(words), "{refused}");
         for n in MAX_COMPLETE_GRAPH + 1..=MAX_ROSTER {
-            assert!(of(n, gamma, delta, 5).is_ok(), "n={n} gamma={gamma} delta={delta}");
+            assert!(
+                thresholds_for(n, gamma, delta, 5).is_ok(),
+                "n={n} gamma={gamma} delta={delta}"
+            );
         }
     }
 }
 
 #[test]
 fn every_number_enters_the_roster_hash() {
-    let good = of(200, 0.2, 0.1, 5).unwrap();
+    let good = thresholds_for(200, 0.2, 0.1, 5).unwrap();
     let Thresholds { n, corrupt, quorum, shamir_t, u_min, degree } = good;
     for other in [
         Thresholds { n: n + 1, ..good },
@@ -196,7 +204,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
     #[test]
     fn two_quorums_share_an_honest_node(n in 2u16..=300, gamma in 0.0f64..0.5, delta in 0.0f64..0.9) {
-        if let Ok(thresholds) = of(n, gamma, delta, 0) {
+        if let Ok(thresholds) = thresholds_for(n, gamma, delta, 0) {
             prop_assert!(2 * thresholds.quorum > n + thresholds.corrupt);
             prop_assert!(thresholds.u_min >= thresholds.quorum);
             prop_assert!(f64::from(thresholds.corrupt) + 1e-6 >= gamma * f64::from(n));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::shared::Core;
+use super::shared::AttemptState;
 use crate::identity::Signature;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{RoundCommit, ShareRelay, SignedMessage as _};
@@ -26,7 +26,7 @@ impl Relays {
     }
 
     /// The relay to a node.
-    pub(super) fn relay(&self, core: &Core, node: NodeIndex) -> ShareRelay {
+    pub(super) fn relay(&self, core: &AttemptState, node: NodeIndex) -> ShareRelay {
         let from = |dealer: NodeIndex| {
             let entry = self.commits.get(&dealer)?.entry(node)?;
             Some(entry.parcel.clone())

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::carried::{Commits, Relays};
 use super::separate::separate;
-use super::shared::{Core, Next, Phase, Refusal, Shortfall};
+use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
 use super::upload::Uploading;
 use super::{ServerOutput, ServerPhase};
 use crate::digest::Digest;
@@ -28,27 +28,27 @@ impl Phase for Committing {
         ServerPhase::Committing
     }
 
-    fn awaited(&self, core: &Core) -> NodeSet {
-        NodeSet::of(
+    fn awaited(&self, core: &AttemptState) -> NodeSet {
+        NodeSet::from_nodes(
             core.config.roster.size(),
             core.present.iter().filter(|node| !self.commits.contains_key(node)),
         )
     }
 
-    fn shortfall(&self, core: &Core) -> Option<Shortfall> {
+    fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
         Shortfall::check(AbortReason::TooFewCommits, core.present.len(), core.config.min_survivors)
     }
 
     fn accept(
         &mut self,
-        core: &Core,
+        core: &AttemptState,
         from: NodeIndex,
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         let NodeMessage::RoundCommit(commit) = message else {
             return Err("sent something else than a commit".into());
         };
-        core.signed(from, &commit)?;
+        core.verify_signature(from, &commit)?;
         let peers = core.graph.peers(from).intersection(&core.cohort);
         if !commit.entries.iter().map(|entry| entry.parcel.to).eq(peers.iter()) {
             return Err("dealt shares to other nodes than the cohort".into());
@@ -71,7 +71,7 @@ impl Phase for Committing {
         Ok(())
     }
 
-    fn close(mut self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(mut self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
         self.commits.retain(|node, _| core.present.contains(*node));
         let (present, corrupt) = (core.present.clone(), core.config.roster.thresholds.corrupt);
         for (node, against) in separate(contradictions(&self.commits), &present, corrupt) {
@@ -79,7 +79,7 @@ impl Phase for Committing {
             core.evict(node, format!("its edge tags contradict those of node {against}"), out);
         }
         let size = core.config.roster.size();
-        let committed = core.openable(NodeSet::of(size, self.commits.keys().copied()));
+        let committed = core.openable(NodeSet::from_nodes(size, self.commits.keys().copied()));
         self.commits.retain(|node, _| committed.contains(*node));
         let need = core.config.min_survivors;
         if let Some(short) = Shortfall::check(AbortReason::TooFewCommits, committed.len(), need) {
@@ -139,11 +139,11 @@ impl Phase for Training {
         ServerPhase::Training
     }
 
-    fn awaited(&self, core: &Core) -> NodeSet {
+    fn awaited(&self, core: &AttemptState) -> NodeSet {
         self.committed.intersection(&core.present).difference(&self.ready)
     }
 
-    fn shortfall(&self, core: &Core) -> Option<Shortfall> {
+    fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
         // A node that complained may have stopped. Wait for the other complaints, which identify the offender.
         if !self.complaints.is_empty() && !self.awaited(core).is_empty() {
             return None;
@@ -154,20 +154,20 @@ impl Phase for Training {
 
     fn accept(
         &mut self,
-        core: &Core,
+        core: &AttemptState,
         from: NodeIndex,
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         match message {
             NodeMessage::Ready(ready) => {
-                core.signed(from, &ready)?;
+                core.verify_signature(from, &ready)?;
                 if self.statements.get(&from) != Some(&ready.relay) {
                     return Err("works with another relay than the one it was sent".into());
                 }
                 self.ready.insert(from);
             }
             NodeMessage::Complaint(complaint) => {
-                core.signed(from, &complaint)?;
+                core.verify_signature(from, &complaint)?;
                 let peers = core.graph.peers(from).intersection(&self.committed);
                 if complaint.against.is_empty() || !complaint.against.is_subset(&peers) {
                     return Err("complained about nodes that dealt it no shares".into());
@@ -181,7 +181,7 @@ impl Phase for Training {
 
     /// Complaints cannot be proved, so no grant may contain both nodes of a dispute. A complaint still counts if its
     /// sender has stopped because of the bad shares.
-    fn verdicts(&self, core: &Core) -> Vec<(NodeIndex, String)> {
+    fn pending_evictions(&self, core: &AttemptState) -> Vec<(NodeIndex, String)> {
         let corrupt = core.config.roster.thresholds.corrupt;
         separate(self.complaints.clone(), &core.present, corrupt)
             .into_iter()
@@ -191,8 +191,8 @@ impl Phase for Training {
             .collect()
     }
 
-    fn close(self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
-        for (node, why) in self.verdicts(core) {
+    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
+        for (node, why) in self.pending_evictions(core) {
             core.evict(node, why, out);
         }
         let granted = core.openable(self.ready.intersection(&core.present));

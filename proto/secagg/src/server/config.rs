@@ -10,7 +10,7 @@ use crate::identity::Identity;
 use crate::ids::NodeSet;
 use crate::roster::Roster;
 use crate::spool::Scratch;
-use crate::sum::Spare;
+use crate::sum::SpareBuffer;
 
 /// Default number of concurrent uploads.
 pub const DEFAULT_UPLOADS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
@@ -23,7 +23,7 @@ pub struct ServerConfig {
     pub(crate) threads: NonZeroUsize,
     pub(crate) uploads: NonZeroUsize,
     pub(crate) scratch: Scratch,
-    pub(crate) spare: Spare,
+    pub(crate) spare: SpareBuffer,
     pub(crate) min_survivors: u16,
 }
 
@@ -89,7 +89,7 @@ impl EpochFacts {
     /// holders of its shares among the others.
     #[must_use]
     pub fn openable(&self, roster: &Roster, cohort: &NodeSet) -> NodeSet {
-        let graph = Graph::of(&roster.thresholds, &self.coin);
-        graph.openable(cohort.intersection(&self.members), roster.thresholds.shamir_t)
+        let graph = Graph::new(&roster.thresholds, &self.coin);
+        graph.openable_subset(cohort.intersection(&self.members), roster.thresholds.shamir_t)
     }
 }

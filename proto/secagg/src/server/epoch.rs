@@ -29,7 +29,7 @@ pub struct ServerEpoch {
     epoch: u32,
     restart: u8,
     /// Nodes that were never invited.
-    without: NodeSet,
+    uninvited: NodeSet,
     /// Nodes that did not reveal their coin in this epoch.
     excluded: NodeSet,
     context: Digest,
@@ -60,7 +60,7 @@ impl ServerEpoch {
             config: config.clone(),
             epoch,
             restart: 0,
-            without,
+            uninvited: without,
             excluded: NodeSet::new(size),
             context: Digest::ZERO,
             stage: Stage::Aborted,
@@ -88,7 +88,7 @@ impl ServerEpoch {
         if message.context() != self.context {
             return Err(stale("it belongs to another epoch, job or roster"));
         }
-        if self.excluded.contains(from) || self.without.contains(from) {
+        if self.excluded.contains(from) || self.uninvited.contains(from) {
             return Err(stale("it is left out of this epoch"));
         }
         match message {
@@ -121,15 +121,17 @@ impl ServerEpoch {
         let size = self.config.roster.size();
         match &self.stage {
             Stage::Hellos(hellos) => {
-                self.invited().difference(&NodeSet::of(size, hellos.keys().copied()))
+                self.invited().difference(&NodeSet::from_nodes(size, hellos.keys().copied()))
             }
-            Stage::Reveals { roll, coins } => NodeSet::of(size, roll.hellos.keys().copied())
-                .difference(&NodeSet::of(size, coins.keys().copied())),
+            Stage::Reveals { roll, coins } => {
+                NodeSet::from_nodes(size, roll.hellos.keys().copied())
+                    .difference(&NodeSet::from_nodes(size, coins.keys().copied()))
+            }
             Stage::Kems { facts, kems, .. } => {
-                facts.members.difference(&NodeSet::of(size, kems.keys().copied()))
+                facts.members.difference(&NodeSet::from_nodes(size, kems.keys().copied()))
             }
             Stage::Dones { asked, dones, .. } => {
-                asked.difference(&NodeSet::of(size, dones.keys().copied()))
+                asked.difference(&NodeSet::from_nodes(size, dones.keys().copied()))
             }
             Stage::Complete(_) | Stage::Aborted => NodeSet::new(size),
         }
@@ -168,7 +170,7 @@ impl ServerEpoch {
 
     fn invited(&self) -> NodeSet {
         let everybody = NodeSet::full(self.config.roster.size());
-        everybody.difference(&self.excluded).difference(&self.without)
+        everybody.difference(&self.excluded).difference(&self.uninvited)
     }
 
     fn on_hello(&mut self, from: NodeIndex, hello: EpochHello) -> Result<(), Fault> {
@@ -315,8 +317,8 @@ impl ServerEpoch {
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         let roster = &self.config.roster;
-        let members = NodeSet::of(roster.size(), hellos.keys().copied());
-        if self.too_few(&members, out) {
+        let members = NodeSet::from_nodes(roster.size(), hellos.keys().copied());
+        if self.abort_if_too_few(&members, out) {
             return Stage::Aborted;
         }
         let entries = hellos.values().map(|hello| hello.entry.clone()).collect();
@@ -324,7 +326,7 @@ impl ServerEpoch {
         let roll = Roll { hellos, digest: message.roll(roster) };
         out.push(ServerOutput::SendAll(members, message.into()));
         if roster.thresholds.is_complete() {
-            return self.show_peers(roll, Vec::new(), Digest::ZERO, out);
+            return self.send_peers(roll, Vec::new(), Digest::ZERO, out);
         }
         Stage::Reveals { roll, coins: BTreeMap::new() }
     }
@@ -340,7 +342,7 @@ impl ServerEpoch {
         if silent.is_empty() {
             let coins: Vec<_> = coins.into_iter().collect();
             let coin = joint_coin(&roll.digest, &coins);
-            return self.show_peers(roll, coins, coin, out);
+            return self.send_peers(roll, coins, coin, out);
         }
         for node in silent {
             self.excluded.insert(node);
@@ -348,7 +350,7 @@ impl ServerEpoch {
             out.push(ServerOutput::Evicted { node, why, evidence: None });
         }
         let left = self.invited();
-        if self.restart >= MAX_RESTARTS || self.too_few(&left, out) {
+        if self.restart >= MAX_RESTARTS || self.abort_if_too_few(&left, out) {
             if self.restart >= MAX_RESTARTS {
                 let abort = self.abort(AbortReason::CoinNotOpened, 0, 0);
                 out.push(ServerOutput::SendAll(left, abort.clone().into()));
@@ -361,7 +363,7 @@ impl ServerEpoch {
         std::mem::replace(&mut self.stage, Stage::Aborted)
     }
 
-    fn show_peers(
+    fn send_peers(
         &self,
         roll: Roll,
         coins: Vec<(NodeIndex, [u8; 32])>,
@@ -369,8 +371,8 @@ impl ServerEpoch {
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         let roster = &self.config.roster;
-        let members = NodeSet::of(roster.size(), roll.hellos.keys().copied());
-        let graph = Graph::of(&roster.thresholds, &coin);
+        let members = NodeSet::from_nodes(roster.size(), roll.hellos.keys().copied());
+        let graph = Graph::new(&roster.thresholds, &coin);
         for node in members.iter() {
             let peers = graph.peers(node).intersection(&members);
             let keys_of = |peer: NodeIndex| -> Option<(NodeIndex, PublicKeys)> {
@@ -393,9 +395,9 @@ impl ServerEpoch {
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         // A node that would reach too few peers could only refuse the epoch.
-        let answered = NodeSet::of(self.config.roster.size(), kems.keys().copied());
-        let members = graph.openable(answered, self.config.roster.thresholds.shamir_t);
-        if self.too_few(&members, out) {
+        let answered = NodeSet::from_nodes(self.config.roster.size(), kems.keys().copied());
+        let members = graph.openable_subset(answered, self.config.roster.thresholds.shamir_t);
+        if self.abort_if_too_few(&members, out) {
             return Stage::Aborted;
         }
         self.leave_out(&facts.members.difference(&members), out);
@@ -429,7 +431,7 @@ impl ServerEpoch {
         dones: &BTreeMap<NodeIndex, EpochDone>,
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
-        let mut members = NodeSet::of(self.config.roster.size(), dones.keys().copied());
+        let mut members = NodeSet::from_nodes(self.config.roster.size(), dones.keys().copied());
         let asked_all = members.clone();
         let pairs = dones
             .iter()
@@ -441,7 +443,7 @@ impl ServerEpoch {
             let why = format!("its key confirmation and that of node {against} do not fit");
             out.push(ServerOutput::Evicted { node, why, evidence: None });
         }
-        if self.too_few(&members, out) {
+        if self.abort_if_too_few(&members, out) {
             return Stage::Aborted;
         }
         self.leave_out(&asked.difference(&members), out);
@@ -455,7 +457,7 @@ impl ServerEpoch {
         }
     }
 
-    fn too_few(&self, members: &NodeSet, out: &mut Vec<ServerOutput>) -> bool {
+    fn abort_if_too_few(&self, members: &NodeSet, out: &mut Vec<ServerOutput>) -> bool {
         let need = self.config.roster.thresholds.u_min;
         let have = u16::try_from(members.len()).unwrap_or(u16::MAX);
         if have >= need {

@@ -31,11 +31,11 @@ use crate::fault::Fault;
 use crate::graph::Graph;
 use crate::ids::{NodeIndex, NodeSet};
 use crate::messages::{AbortReason, Kind, NodeMessage, RoundStart, SignedMessage, UploadTurn};
-use shared::{Core, Next, Phase, Refusal, Shortfall};
+use shared::{AttemptState, Next, Phase, Refusal, Shortfall};
 
 /// The aggregator's state machine for one attempt of one round.
 pub struct ServerRound {
-    core: Core,
+    core: AttemptState,
     stage: Stage,
 }
 
@@ -52,15 +52,15 @@ impl ServerRound {
         cohort: NodeSet,
     ) -> Result<(Self, Vec<ServerOutput>), Fault> {
         let roster = &config.roster;
-        let least = usize::from(config.min_survivors);
-        if !cohort.is_subset(&epoch.members) || cohort.len() < least {
+        let min_survivors = usize::from(config.min_survivors);
+        if !cohort.is_subset(&epoch.members) || cohort.len() < min_survivors {
             return Err(Fault::misuse(format!(
-                "a cohort of {} nodes; at least {least} members of the epoch are needed",
+                "a cohort of {} nodes; at least {min_survivors} members of the epoch are needed",
                 cohort.len()
             )));
         }
-        let graph = Arc::new(Graph::of(&roster.thresholds, &epoch.coin));
-        if graph.openable(cohort.clone(), roster.thresholds.shamir_t) != cohort {
+        let graph = Arc::new(Graph::new(&roster.thresholds, &epoch.coin));
+        if graph.openable_subset(cohort.clone(), roster.thresholds.shamir_t) != cohort {
             return Err(Fault::misuse(
                 "a cohort in which a node has too few holders of its shares; see EpochFacts::openable",
             ));
@@ -78,7 +78,7 @@ impl ServerRound {
             signature: [0; 64],
         }
         .signed_by(&config.identity);
-        let core = Core {
+        let core = AttemptState {
             evicted: NodeSet::new(roster.size()),
             present: cohort.clone(),
             seen: BTreeMap::new(),
@@ -142,7 +142,7 @@ impl ServerRound {
             return Ok(out);
         }
         match stage.accept(&self.core, from, message) {
-            Ok(()) => self.settle(&mut out),
+            Ok(()) => self.advance(&mut out),
             Err(why) => self.evict(from, why, &mut out),
         }
         Ok(out)
@@ -156,7 +156,7 @@ impl ServerRound {
             if let Stage::Running(stage) = &mut self.stage {
                 stage.forget(node);
             }
-            self.settle(&mut out);
+            self.advance(&mut out);
         }
         out
     }
@@ -166,9 +166,9 @@ impl ServerRound {
     pub fn widen_uploads(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         if let Stage::Running(stage) = &mut self.stage {
-            stage.widen();
+            stage.widen_uploads();
         }
-        self.settle(&mut out);
+        self.advance(&mut out);
         out
     }
 
@@ -184,7 +184,7 @@ impl ServerRound {
     pub fn deadline(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
         self.close(&mut out);
-        self.settle(&mut out);
+        self.advance(&mut out);
         out
     }
 
@@ -194,7 +194,7 @@ impl ServerRound {
         let mut out = Vec::new();
         if self.phase() == ServerPhase::Certifying && self.core.state_hash.is_none() {
             self.core.state_hash = Some(state_hash);
-            self.settle(&mut out);
+            self.advance(&mut out);
         }
         out
     }
@@ -202,7 +202,7 @@ impl ServerRound {
     /// Aborts the attempt at the operator's request.
     pub fn cancel(&mut self) -> Vec<ServerOutput> {
         let mut out = Vec::new();
-        self.abort(Shortfall::of(AbortReason::Cancelled), &mut out);
+        self.abort(Shortfall::new(AbortReason::Cancelled), &mut out);
         out
     }
 
@@ -228,9 +228,9 @@ impl ServerRound {
     /// Returns the nodes that block the current phase. During uploads this excludes nodes that are still waiting for a
     /// turn.
     #[must_use]
-    pub fn holding_up(&self) -> NodeSet {
+    pub fn blocking_nodes(&self) -> NodeSet {
         match &self.stage {
-            Stage::Running(stage) => stage.holding_up(&self.core),
+            Stage::Running(stage) => stage.blocking_nodes(&self.core),
             _ => NodeSet::new(self.core.config.roster.size()),
         }
     }
@@ -261,20 +261,20 @@ impl ServerRound {
         if let Stage::Running(stage) = &mut self.stage {
             stage.forget(node);
         }
-        self.settle(out);
+        self.advance(out);
     }
 
     /// Advances through as many phases as the received messages allow.
-    fn settle(&mut self, out: &mut Vec<ServerOutput>) {
+    fn advance(&mut self, out: &mut Vec<ServerOutput>) {
         loop {
             let Stage::Running(stage) = &mut self.stage else { return };
             if let Some(shortfall) = stage.shortfall(&self.core) {
-                for (node, why) in stage.verdicts(&self.core) {
+                for (node, why) in stage.pending_evictions(&self.core) {
                     self.core.evict(node, why, out);
                 }
                 return self.abort(shortfall, out);
             }
-            stage.pump(&self.core, out);
+            stage.emit_pending(&self.core, out);
             if !stage.awaited(&self.core).is_empty() || !stage.may_close(&self.core) {
                 return;
             }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::shared::{Core, Next, Phase, Refusal, Shortfall};
+use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
 use super::{ServerOutput, ServerPhase};
 use crate::digest::Digest;
 use crate::ids::{NodeIndex, NodeSet};
@@ -28,12 +28,12 @@ impl Phase for Certifying {
         ServerPhase::Certifying
     }
 
-    fn awaited(&self, core: &Core) -> NodeSet {
-        let acked = NodeSet::of(core.config.roster.size(), self.acks.keys().copied());
+    fn awaited(&self, core: &AttemptState) -> NodeSet {
+        let acked = NodeSet::from_nodes(core.config.roster.size(), self.acks.keys().copied());
         self.survivors.intersection(&core.present).difference(&acked)
     }
 
-    fn shortfall(&self, core: &Core) -> Option<Shortfall> {
+    fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
         let have = self.acks.len() + self.awaited(core).len();
         Shortfall::check(
             AbortReason::TooFewAttestations,
@@ -43,20 +43,20 @@ impl Phase for Certifying {
     }
 
     /// The phase can close only once the aggregator has its own state to compare with.
-    fn may_close(&self, core: &Core) -> bool {
+    fn may_close(&self, core: &AttemptState) -> bool {
         core.state_hash.is_some()
     }
 
     fn accept(
         &mut self,
-        core: &Core,
+        core: &AttemptState,
         from: NodeIndex,
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         let NodeMessage::ResultAck(ack) = message else {
             return Err("sent something else than its result".into());
         };
-        core.signed(from, &ack)?;
+        core.verify_signature(from, &ack)?;
         if ack.manifest != self.manifest
             || ack.survivors != self.survivors
             || ack.sum_root != self.sum_root
@@ -67,9 +67,9 @@ impl Phase for Certifying {
         Ok(())
     }
 
-    fn close(mut self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(mut self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
         let Some(state_hash) = core.state_hash else {
-            return Next::Abort(Shortfall::of(AbortReason::NoState));
+            return Next::Abort(Shortfall::new(AbortReason::NoState));
         };
         let differing: Vec<_> = self
             .acks

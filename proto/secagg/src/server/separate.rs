@@ -23,22 +23,23 @@ pub(super) fn separate(
     }
     // Even with C = 0, a dispute implies one corrupt node.
     let corrupt = corrupt.max(1);
-    let mut gone: BTreeSet<NodeIndex> = BTreeSet::new();
+    let mut excluded: BTreeSet<NodeIndex> = BTreeSet::new();
     for (node, others) in &against {
         if others.len() > usize::from(corrupt) {
-            gone.insert(*node);
+            excluded.insert(*node);
         }
     }
     for (node, others) in &against {
-        if gone.contains(node) || !present.contains(*node) {
+        if excluded.contains(node) || !present.contains(*node) {
             continue;
         }
-        let open = |other: &&NodeIndex| present.contains(**other) && !gone.contains(other);
+        let open = |other: &&NodeIndex| present.contains(**other) && !excluded.contains(other);
         if let Some(other) = others.iter().find(open).copied() {
-            gone.extend([*node, other]);
+            excluded.extend([*node, other]);
         }
     }
-    gone.iter()
+    excluded
+        .iter()
         .filter(|node| present.contains(**node))
         .map(|node| {
             let others = against.get(node).into_iter().flatten();
@@ -83,7 +84,7 @@ mod tests {
 
     #[test]
     fn who_is_gone_counts_as_a_voice_and_is_not_named() {
-        let present = NodeSet::of(10, [3, 4, 5].map(NodeIndex));
+        let present = NodeSet::from_nodes(10, [3, 4, 5].map(NodeIndex));
         let pairs = [(0, 4), (1, 4), (2, 4)].map(|(a, b)| (NodeIndex(a), NodeIndex(b)));
         assert_eq!(separate(pairs.to_vec(), &present, 2).len(), 1);
         assert!(separate(pairs[..2].to_vec(), &present, 2).is_empty());

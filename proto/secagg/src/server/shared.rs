@@ -18,28 +18,32 @@ pub(super) trait Phase {
     fn phase(&self) -> ServerPhase;
 
     /// Present nodes whose answer is still missing.
-    fn awaited(&self, core: &Core) -> NodeSet;
+    fn awaited(&self, core: &AttemptState) -> NodeSet;
 
     /// Returns the reason to abort if the phase can no longer get enough responses.
-    fn shortfall(&self, core: &Core) -> Option<Shortfall>;
+    fn shortfall(&self, core: &AttemptState) -> Option<Shortfall>;
 
     /// Returns whether the phase may close once no response is outstanding.
-    fn may_close(&self, _: &Core) -> bool {
+    fn may_close(&self, _: &AttemptState) -> bool {
         true
     }
 
     /// Takes an answer of a present node, already known to be of this phase.
-    fn accept(&mut self, core: &Core, from: NodeIndex, message: NodeMessage)
-    -> Result<(), Refusal>;
+    fn accept(
+        &mut self,
+        core: &AttemptState,
+        from: NodeIndex,
+        message: NodeMessage,
+    ) -> Result<(), Refusal>;
 
     /// Releases the state held for a node that has left the attempt.
     fn forget(&mut self, _: NodeIndex) {}
 
     /// Emits the messages that are due before the phase closes.
-    fn pump(&mut self, _: &Core, _: &mut Vec<ServerOutput>) {}
+    fn emit_pending(&mut self, _: &AttemptState, _: &mut Vec<ServerOutput>) {}
 
     /// Allows one more concurrent upload, because a slow upload is blocking the rest.
-    fn widen(&mut self) {}
+    fn widen_uploads(&mut self) {}
 
     /// Returns the next chunk expected from a node, if it is uploading.
     fn next_chunk(&self, _: NodeIndex) -> Option<u32> {
@@ -48,17 +52,17 @@ pub(super) trait Phase {
 
     /// Returns the nodes to evict for violations or disputes so far, with the reasons. It is called when the attempt
     /// ends in this phase.
-    fn verdicts(&self, _: &Core) -> Vec<(NodeIndex, String)> {
+    fn pending_evictions(&self, _: &AttemptState) -> Vec<(NodeIndex, String)> {
         Vec::new()
     }
 
     /// Returns the nodes that block the phase. During uploads these are the nodes that have a turn.
-    fn holding_up(&self, core: &Core) -> NodeSet {
+    fn blocking_nodes(&self, core: &AttemptState) -> NodeSet {
         self.awaited(core)
     }
 
     /// Closes the phase with the responses received so far.
-    fn close(self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next;
+    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next;
 }
 
 /// The outcome of closing a phase.
@@ -95,7 +99,7 @@ pub(super) struct Shortfall {
 }
 
 impl Shortfall {
-    pub(super) fn of(reason: AbortReason) -> Self {
+    pub(super) fn new(reason: AbortReason) -> Self {
         Self { reason, have: 0, need: 0, blamed: Vec::new() }
     }
 
@@ -106,7 +110,7 @@ impl Shortfall {
 }
 
 /// The attempt's state that all phases share.
-pub(super) struct Core {
+pub(super) struct AttemptState {
     pub(super) config: ServerConfig,
     pub(super) graph: Arc<Graph>,
     pub(super) ctx: Digest,
@@ -120,7 +124,7 @@ pub(super) struct Core {
     pub(super) state_hash: Option<Digest>,
 }
 
-impl Core {
+impl AttemptState {
     /// Rejects messages from unknown, uninvited, evicted or dropped nodes, and messages of other contexts.
     pub(super) fn admit(&self, from: NodeIndex, message: &NodeMessage) -> Result<(), Fault> {
         let stale = |what: String| Err(Fault::Stale { who: Party::Node(from), what });
@@ -143,7 +147,7 @@ impl Core {
     }
 
     /// Verifies a node's signature on a message.
-    pub(super) fn signed<M: SignedMessage>(
+    pub(super) fn verify_signature<M: SignedMessage>(
         &self,
         from: NodeIndex,
         message: &M,
@@ -172,14 +176,14 @@ impl Core {
         if late.is_empty() {
             return;
         }
-        let abort = self.signed_abort(&Shortfall::of(AbortReason::NotIncluded));
+        let abort = self.signed_abort(&Shortfall::new(AbortReason::NotIncluded));
         self.send_all(&late, &abort.into(), out);
         self.present = self.present.difference(&late);
     }
 
     /// Returns the largest subset in which every node has enough holders of its shares.
     pub(super) fn openable(&self, set: NodeSet) -> NodeSet {
-        self.graph.openable(set, self.config.roster.thresholds.shamir_t)
+        self.graph.openable_subset(set, self.config.roster.thresholds.shamir_t)
     }
 
     pub(super) fn evict(
@@ -191,7 +195,7 @@ impl Core {
         let Refusal { why, evidence } = refusal.into();
         // Keep only evidence that a third party can verify.
         let evidence = evidence.filter(|found| found.verify(&self.config.roster).is_ok());
-        let mut shortfall = Shortfall::of(AbortReason::Evicted);
+        let mut shortfall = Shortfall::new(AbortReason::Evicted);
         shortfall.blamed.push(node);
         let abort = self.signed_abort(&shortfall);
         if self.present.remove(node) {
@@ -214,7 +218,10 @@ impl Core {
             reason: shortfall.reason,
             have: u16::try_from(shortfall.have).unwrap_or(u16::MAX),
             need: shortfall.need,
-            blamed: NodeSet::of(self.config.roster.size(), shortfall.blamed.iter().copied()),
+            blamed: NodeSet::from_nodes(
+                self.config.roster.size(),
+                shortfall.blamed.iter().copied(),
+            ),
             signature: [0; 64],
         }
         .signed_by(&self.config.identity)

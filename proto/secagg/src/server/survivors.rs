@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::carried::MaskedSum;
-use super::shared::{Core, Next, Phase, Refusal, Shortfall};
+use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
 use super::unmask::Unmasking;
 use super::{ServerOutput, ServerPhase};
 use crate::digest::Digest;
@@ -22,7 +22,7 @@ pub(super) struct Acknowledging {
 
 impl Acknowledging {
     pub(super) fn new(
-        core: &Core,
+        core: &AttemptState,
         masked: MaskedSum,
         granted_hash: Digest,
         roots: Vec<Digest>,
@@ -47,19 +47,19 @@ impl Phase for Acknowledging {
         ServerPhase::Acknowledging
     }
 
-    fn awaited(&self, core: &Core) -> NodeSet {
-        let acked = NodeSet::of(core.config.roster.size(), self.acks.keys().copied());
+    fn awaited(&self, core: &AttemptState) -> NodeSet {
+        let acked = NodeSet::from_nodes(core.config.roster.size(), self.acks.keys().copied());
         self.masked.survivors.intersection(&core.present).difference(&acked)
     }
 
-    fn shortfall(&self, core: &Core) -> Option<Shortfall> {
+    fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
         let have = self.acks.len() + self.awaited(core).len();
         Shortfall::check(AbortReason::TooFewAcks, have, core.config.roster.thresholds.quorum)
     }
 
     fn accept(
         &mut self,
-        core: &Core,
+        core: &AttemptState,
         from: NodeIndex,
         message: NodeMessage,
     ) -> Result<(), Refusal> {
@@ -69,7 +69,7 @@ impl Phase for Acknowledging {
         if ack.manifest != self.manifest {
             return Err("acknowledged another manifest".into());
         }
-        core.signed(from, &ack)?;
+        core.verify_signature(from, &ack)?;
         let peers = core.graph.peers(from).intersection(&self.masked.survivors);
         if !ack.tags.iter().map(|(node, _)| *node).eq(peers.iter()) {
             return Err("tagged its acknowledgement for other nodes than the survivors".into());
@@ -78,7 +78,7 @@ impl Phase for Acknowledging {
         Ok(())
     }
 
-    fn close(self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
         let need = core.config.roster.thresholds.quorum;
         if let Some(short) = Shortfall::check(AbortReason::TooFewAcks, self.acks.len(), need) {
             return Next::Abort(short);

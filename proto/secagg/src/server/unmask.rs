@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::carried::MaskedSum;
 use super::result::Certifying;
-use super::shared::{Core, Next, Phase, Refusal, Shortfall};
+use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
 use super::{ServerOutput, ServerPhase};
 use crate::dealing::{escrow_share_hash, self_share_hash};
 use crate::digest::Digest;
@@ -44,7 +44,7 @@ impl Unmasking {
     /// were relayed, so a mismatch is the holder's fault.
     fn check_shares(
         &self,
-        core: &Core,
+        core: &AttemptState,
         holder: NodeIndex,
         shares: &UnmaskShares,
     ) -> Result<(), Refusal> {
@@ -64,7 +64,7 @@ impl Unmasking {
         }
         let bad = |dealer: NodeIndex| Refusal {
             why: format!("sent a bad share of node {dealer}: it is not the one dealt to it"),
-            evidence: self.bad_share(core, dealer, holder, shares),
+            evidence: self.bad_share_evidence(core, dealer, holder, shares),
         };
         for (dealer, share) in &shares.self_shares {
             let found = self_share_hash(&core.ctx, *dealer, holder, &share.0);
@@ -83,9 +83,9 @@ impl Unmasking {
 
     /// Builds evidence of a bad share. The holder has signed the shares that it accepted: its own in its commit, and
     /// the others through the relay named in its `Ready`.
-    fn bad_share(
+    fn bad_share_evidence(
         &self,
-        core: &Core,
+        core: &AttemptState,
         dealer: NodeIndex,
         holder: NodeIndex,
         shares: &UnmaskShares,
@@ -105,26 +105,26 @@ impl Unmasking {
 
     /// The hashes a dealer published of a holder's two shares.
     fn published(&self, dealer: NodeIndex, holder: NodeIndex) -> Option<[Digest; 2]> {
-        self.masked.relays.commit(dealer)?.published(dealer, holder)
+        self.masked.relays.commit(dealer)?.published_share_hashes(dealer, holder)
     }
 
     /// The nodes whose seeds have to be opened, and which kind: all survivors, and the
     /// dropped ones that a survivor has a mask with.
-    fn owners(&self, core: &Core) -> Vec<(NodeIndex, Kind)> {
-        let survivors = self.masked.survivors.iter().map(|node| (node, Kind::OwnMask));
+    fn owners(&self, core: &AttemptState) -> Vec<(NodeIndex, SeedKind)> {
+        let survivors = self.masked.survivors.iter().map(|node| (node, SeedKind::OwnMask));
         let dropped = self.dropped();
         let dropped = dropped.iter().filter(|node| {
             !core.graph.peers(*node).intersection(&self.masked.survivors).is_empty()
         });
-        survivors.chain(dropped.map(|node| (node, Kind::Edges))).collect()
+        survivors.chain(dropped.map(|node| (node, SeedKind::Edges))).collect()
     }
 
     /// Returns every mask that remains on the sum, with the sign that removes it.
     ///
     /// # Errors
     /// The node whose seed does not open to what it committed to, and how.
-    fn masks(&self, core: &Core) -> Masks {
-        let holders = NodeSet::of(core.config.roster.size(), self.shares.keys().copied());
+    fn masks(&self, core: &AttemptState) -> Masks {
+        let holders = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
         // In the complete graph all seeds are opened by the same holders.
         let shared = if core.graph.is_complete() {
             let first = self.masked.survivors.iter().next();
@@ -142,8 +142,8 @@ impl Unmasking {
                 }
             };
             match kind {
-                Kind::OwnMask => self.own_mask(core, owner, at),
-                Kind::Edges => self.edges(core, owner, at),
+                SeedKind::OwnMask => self.own_mask(core, owner, at),
+                SeedKind::Edges => self.edges(core, owner, at),
             }
         });
         let mut masks = Vec::new();
@@ -156,30 +156,30 @@ impl Unmasking {
     /// The first `shamir_t` holders of an owner's shares who sent theirs.
     fn interpolation(
         &self,
-        core: &Core,
+        core: &AttemptState,
         owner: NodeIndex,
         sent: &NodeSet,
-    ) -> Result<(Vec<NodeIndex>, Interpolation), Unopened> {
+    ) -> Result<(Vec<NodeIndex>, Interpolation), UnmaskError> {
         let threshold = usize::from(core.config.roster.thresholds.shamir_t);
         let holders = core.graph.holders(owner).intersection(sent);
         let chosen: Vec<NodeIndex> = holders.iter().take(threshold).collect();
         let slots: Vec<u8> =
             chosen.iter().filter_map(|holder| core.graph.slot(owner, *holder)).collect();
         if slots.len() < threshold {
-            return Err(Unopened::Failed);
+            return Err(UnmaskError::Failed);
         }
         let at =
             Interpolation::at_zero(&slots).map_err(|error| Fault::misuse(error.to_string()))?;
         Ok((chosen, at))
     }
 
-    fn own_mask(&self, core: &Core, owner: NodeIndex, at: &Opening) -> Masks {
+    fn own_mask(&self, core: &AttemptState, owner: NodeIndex, at: &Opening) -> Masks {
         let mut shares = Vec::with_capacity(at.0.len());
         for holder in &at.0 {
-            let of_holder = self.shares.get(holder).ok_or(Unopened::Failed)?;
-            shares.push(of_holder.self_share(owner).ok_or(Unopened::Failed)?);
+            let of_holder = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
+            shares.push(of_holder.self_share(owner).ok_or(UnmaskError::Failed)?);
         }
-        let seed = at.1.secret(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
+        let seed = at.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
         let seed = SelfSeed::copied(&seed);
         if seed.commitment(&core.ctx, owner) != self.commit_of(owner)?.self_commitment {
             let why = "the self seed it shared is not the one it committed to";
@@ -189,13 +189,13 @@ impl Unmasking {
     }
 
     /// The masks between a dropped node and its peers among the survivors.
-    fn edges(&self, core: &Core, owner: NodeIndex, at: &Opening) -> Masks {
+    fn edges(&self, core: &AttemptState, owner: NodeIndex, at: &Opening) -> Masks {
         let mut shares = Vec::with_capacity(at.0.len());
         for holder in &at.0 {
-            let of_holder = self.shares.get(holder).ok_or(Unopened::Failed)?;
-            shares.push(of_holder.escrow_share(owner).ok_or(Unopened::Failed)?);
+            let of_holder = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
+            shares.push(of_holder.escrow_share(owner).ok_or(UnmaskError::Failed)?);
         }
-        let seed = at.1.secret(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
+        let seed = at.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
         let seed = EscrowSeed::copied(&seed);
         let commit = self.commit_of(owner)?;
         if seed.commitment(&core.ctx, owner) != commit.escrow_commitment {
@@ -226,7 +226,12 @@ impl Unmasking {
             .ok_or_else(|| Fault::misuse(format!("node {node} has no commit")))
     }
 
-    fn bad_dealing(&self, owner: NodeIndex, why: &'static str, holders: &[NodeIndex]) -> Unopened {
+    fn bad_dealing(
+        &self,
+        owner: NodeIndex,
+        why: &'static str,
+        holders: &[NodeIndex],
+    ) -> UnmaskError {
         let commit = self.masked.relays.commit(owner);
         let evidence = commit.map(|commit| Evidence::BadDealing {
             commit: NodeMessage::from(commit.clone()).encode(),
@@ -236,13 +241,14 @@ impl Unmasking {
                 .map(|shares| NodeMessage::from(shares.clone()).encode())
                 .collect(),
         });
-        Unopened::Node(owner, Box::new(Refusal { why: why.to_owned(), evidence }))
+        UnmaskError::Node(owner, Box::new(Refusal { why: why.to_owned(), evidence }))
     }
 
     /// Returns the smallest number of shares available for any seed that must be reconstructed.
-    fn worst(&self, core: &Core, answers: &NodeSet) -> Option<usize> {
-        let count =
-            |(owner, _): &(NodeIndex, Kind)| core.graph.holders(*owner).intersection(answers).len();
+    fn min_available_shares(&self, core: &AttemptState, answers: &NodeSet) -> Option<usize> {
+        let count = |(owner, _): &(NodeIndex, SeedKind)| {
+            core.graph.holders(*owner).intersection(answers).len()
+        };
         if core.graph.is_complete() {
             return Some(answers.len());
         }
@@ -251,22 +257,22 @@ impl Unmasking {
 }
 
 type Opening = (Vec<NodeIndex>, Interpolation);
-type Masks = Result<Vec<(MaskKey, Sign)>, Unopened>;
+type Masks = Result<Vec<(MaskKey, Sign)>, UnmaskError>;
 
 /// Which of a node's two seeds is opened.
 #[derive(Clone, Copy)]
-enum Kind {
+enum SeedKind {
     OwnMask,
     Edges,
 }
 
 /// The reason why unmasking failed.
-enum Unopened {
+enum UnmaskError {
     Node(NodeIndex, Box<Refusal>),
     Failed,
 }
 
-impl From<Fault> for Unopened {
+impl From<Fault> for UnmaskError {
     fn from(_: Fault) -> Self {
         Self::Failed
     }
@@ -277,50 +283,54 @@ impl Phase for Unmasking {
         ServerPhase::Unmasking
     }
 
-    fn awaited(&self, core: &Core) -> NodeSet {
-        let sent = NodeSet::of(core.config.roster.size(), self.shares.keys().copied());
+    fn awaited(&self, core: &AttemptState) -> NodeSet {
+        let sent = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
         self.masked.survivors.intersection(&core.present).difference(&sent)
     }
 
-    fn shortfall(&self, core: &Core) -> Option<Shortfall> {
-        let sent = NodeSet::of(core.config.roster.size(), self.shares.keys().copied());
-        let have = self.worst(core, &sent.union(&self.awaited(core)))?;
+    fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
+        let sent = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
+        let have = self.min_available_shares(core, &sent.union(&self.awaited(core)))?;
         Shortfall::check(AbortReason::TooFewShares, have, core.config.roster.thresholds.shamir_t)
     }
 
     fn accept(
         &mut self,
-        core: &Core,
+        core: &AttemptState,
         from: NodeIndex,
         message: NodeMessage,
     ) -> Result<(), Refusal> {
         let NodeMessage::UnmaskShares(shares) = message else {
             return Err("sent something else than shares".into());
         };
-        core.signed(from, &shares)?;
+        core.verify_signature(from, &shares)?;
         self.check_shares(core, from, &shares)?;
         self.shares.insert(from, shares);
         Ok(())
     }
 
-    fn close(self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
         let need = core.config.roster.thresholds.shamir_t;
-        let sent = NodeSet::of(core.config.roster.size(), self.shares.keys().copied());
-        let have = self.worst(core, &sent).unwrap_or(0);
+        let sent = NodeSet::from_nodes(core.config.roster.size(), self.shares.keys().copied());
+        let have = self.min_available_shares(core, &sent).unwrap_or(0);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, have, need) {
             return Next::Abort(short);
         }
         let masks = match self.masks(core) {
             Ok(masks) => masks,
-            Err(Unopened::Node(node, refusal)) => {
+            Err(UnmaskError::Node(node, refusal)) => {
                 core.evict(node, *refusal, out);
                 let blamed = vec![node];
-                return Next::Abort(Shortfall { blamed, ..Shortfall::of(AbortReason::BadSharing) });
+                return Next::Abort(Shortfall {
+                    blamed,
+                    ..Shortfall::new(AbortReason::BadSharing)
+                });
             }
-            Err(Unopened::Failed) => return Next::Abort(Shortfall::of(AbortReason::Internal)),
+            Err(UnmaskError::Failed) => return Next::Abort(Shortfall::new(AbortReason::Internal)),
         };
         let MaskedSum { survivors, sum, .. } = self.masked;
-        let (sum, sum_root) = sum.open(&core.ctx, &masks, core.config.threads, &core.config.spare);
+        let (sum, sum_root) =
+            sum.unmask(&core.ctx, &masks, core.config.threads, &core.config.spare);
         drop(masks);
         for chunk in sum.messages(core.ctx) {
             core.send_all(&survivors, &chunk.into(), out);

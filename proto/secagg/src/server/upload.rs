@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::carried::{MaskedSum, Relays};
-use super::shared::{Core, Next, Phase, Refusal, Shortfall};
+use super::shared::{AttemptState, Next, Phase, Refusal, Shortfall};
 use super::survivors::Acknowledging;
 use super::{ServerOutput, ServerPhase};
 use crate::context::granted_hash;
@@ -28,7 +28,7 @@ pub(super) struct Uploading {
     /// Nodes that are waiting for a turn.
     waiting: VecDeque<NodeIndex>,
     /// Uploads in progress, by node.
-    partial: BTreeMap<NodeIndex, Unfinished>,
+    partial: BTreeMap<NodeIndex, PartialUpload>,
     /// Concurrent uploads allowed in addition to the configured number, because of slow uploads.
     extra_turns: usize,
     roots: BTreeMap<NodeIndex, Digest>,
@@ -36,17 +36,17 @@ pub(super) struct Uploading {
     /// The vectors of `roots`, and what has arrived of `partial`.
     sum: Accumulator,
     /// Whether the sum contains chunks that could not be subtracted. Such a sum must never be unmasked.
-    spoilt: bool,
+    corrupted: bool,
 }
 
 /// An incomplete upload, whose chunks are in the sum and may have to be subtracted.
-struct Unfinished {
+struct PartialUpload {
     chunks: ChunkStream,
-    kept: Spool,
+    spool: Spool,
 }
 
 impl Uploading {
-    pub(super) fn new(core: &Core, relays: Arc<Relays>, granted: NodeSet) -> Self {
+    pub(super) fn new(core: &AttemptState, relays: Arc<Relays>, granted: NodeSet) -> Self {
         Self {
             relays,
             granted_hash: granted_hash(&core.ctx, &granted),
@@ -57,7 +57,7 @@ impl Uploading {
             roots: BTreeMap::new(),
             shape: core.shape,
             sum: Accumulator::new(core.shape, &core.config.spare),
-            spoilt: false,
+            corrupted: false,
         }
     }
 
@@ -70,14 +70,19 @@ impl Uploading {
             return Err("sent a chunk before it was its turn".into());
         };
         if upload.chunks.accept(chunk.index, &chunk.data)? {
-            upload.kept.push(&chunk.data);
+            upload.spool.push(&chunk.data);
             self.sum.add(chunk.index as usize, &chunk.data);
         }
         Ok(())
     }
 
-    fn on_done(&mut self, core: &Core, from: NodeIndex, done: &MaskedDone) -> Result<(), Refusal> {
-        core.signed(from, done)?;
+    fn on_done(
+        &mut self,
+        core: &AttemptState,
+        from: NodeIndex,
+        done: &MaskedDone,
+    ) -> Result<(), Refusal> {
+        core.verify_signature(from, done)?;
         if done.granted_hash != self.granted_hash {
             return Err("masked against another set than the granted one".into());
         }
@@ -95,15 +100,15 @@ impl Uploading {
 
     /// Subtracts an incomplete upload from the sum. Chunks read from scratch space are first verified against their
     /// hashes.
-    fn take_out(&mut self, upload: &Unfinished) {
+    fn subtract_upload(&mut self, upload: &PartialUpload) {
         let Shape { length, bits } = self.shape;
         let mut chunk = Vec::new();
         for index in 0..upload.chunks.next_chunk() as usize {
             let lanes = chunk_range(length, index);
             chunk.resize(bits.packed_bytes(lanes.len()), 0);
-            let read = upload.kept.read(bits.packed_bytes(lanes.start), &mut chunk);
-            if read.is_err() || !upload.chunks.took(index, &chunk) {
-                self.spoilt = true;
+            let read = upload.spool.read(bits.packed_bytes(lanes.start), &mut chunk);
+            if read.is_err() || !upload.chunks.matches_accepted(index, &chunk) {
+                self.corrupted = true;
                 return;
             }
             self.sum.subtract(index, &chunk);
@@ -116,14 +121,14 @@ impl Phase for Uploading {
         ServerPhase::Uploading
     }
 
-    fn awaited(&self, core: &Core) -> NodeSet {
-        let finished = NodeSet::of(core.config.roster.size(), self.roots.keys().copied());
+    fn awaited(&self, core: &AttemptState) -> NodeSet {
+        let finished = NodeSet::from_nodes(core.config.roster.size(), self.roots.keys().copied());
         self.granted.intersection(&core.present).difference(&finished)
     }
 
-    fn shortfall(&self, core: &Core) -> Option<Shortfall> {
-        if self.spoilt {
-            return Some(Shortfall::of(AbortReason::Internal));
+    fn shortfall(&self, core: &AttemptState) -> Option<Shortfall> {
+        if self.corrupted {
+            return Some(Shortfall::new(AbortReason::Internal));
         }
         let have = self.roots.len() + self.awaited(core).len();
         Shortfall::check(AbortReason::TooFewUploads, have, core.config.min_survivors)
@@ -131,7 +136,7 @@ impl Phase for Uploading {
 
     fn accept(
         &mut self,
-        core: &Core,
+        core: &AttemptState,
         from: NodeIndex,
         message: NodeMessage,
     ) -> Result<(), Refusal> {
@@ -144,28 +149,28 @@ impl Phase for Uploading {
 
     fn forget(&mut self, node: NodeIndex) {
         if let Some(upload) = self.partial.remove(&node) {
-            self.take_out(&upload);
+            self.subtract_upload(&upload);
         }
         self.waiting.retain(|waiting| *waiting != node);
     }
 
-    fn pump(&mut self, core: &Core, out: &mut Vec<ServerOutput>) {
+    fn emit_pending(&mut self, core: &AttemptState, out: &mut Vec<ServerOutput>) {
         while self.partial.len() < core.config.uploads.get() + self.extra_turns {
             let Some(node) = self.waiting.pop_front() else { return };
             let chunks = ChunkStream::new(VectorKind::Masked, core.ctx, self.shape);
-            let kept = core.config.scratch.spool(self.shape.bits.packed_bytes(self.shape.length));
-            self.partial.insert(node, Unfinished { chunks, kept });
+            let spool = core.config.scratch.spool(self.shape.bits.packed_bytes(self.shape.length));
+            self.partial.insert(node, PartialUpload { chunks, spool });
             let turn = UploadTurn { context: core.ctx, first_chunk: 0 };
             out.push(ServerOutput::Send(node, turn.into()));
         }
     }
 
-    fn holding_up(&self, core: &Core) -> NodeSet {
-        let turns = NodeSet::of(core.config.roster.size(), self.partial.keys().copied());
+    fn blocking_nodes(&self, core: &AttemptState) -> NodeSet {
+        let turns = NodeSet::from_nodes(core.config.roster.size(), self.partial.keys().copied());
         turns.intersection(&core.present)
     }
 
-    fn widen(&mut self) {
+    fn widen_uploads(&mut self) {
         self.extra_turns += 1;
     }
 
@@ -175,22 +180,22 @@ impl Phase for Uploading {
 
     /// A vector that arrived whole stays in the sum even if its owner is gone by
     /// now: the others can open its self mask.
-    fn close(mut self: Box<Self>, core: &mut Core, out: &mut Vec<ServerOutput>) -> Next {
+    fn close(mut self: Box<Self>, core: &mut AttemptState, out: &mut Vec<ServerOutput>) -> Next {
         let need = core.config.min_survivors;
         if let Some(short) = Shortfall::check(AbortReason::TooFewUploads, self.roots.len(), need) {
             return Next::Abort(short);
         }
         for upload in std::mem::take(&mut self.partial).into_values() {
-            self.take_out(&upload);
+            self.subtract_upload(&upload);
         }
-        if self.spoilt {
-            return Next::Abort(Shortfall::of(AbortReason::Internal));
+        if self.corrupted {
+            return Next::Abort(Shortfall::new(AbortReason::Internal));
         }
         let Self { relays, granted, granted_hash, roots, sum, .. } = *self;
-        let survivors = NodeSet::of(core.config.roster.size(), roots.keys().copied());
+        let survivors = NodeSet::from_nodes(core.config.roster.size(), roots.keys().copied());
         // A survivor with too few share holders cannot be excluded, because its vector is already in the sum.
         let need = core.config.roster.thresholds.shamir_t;
-        let worst = core.graph.fewest_holders(&survivors);
+        let worst = core.graph.min_holders(&survivors);
         if let Some(short) = Shortfall::check(AbortReason::TooFewShares, worst, need) {
             return Next::Abort(short);
         }

@@ -14,7 +14,7 @@ pub use blob::Blob;
 #[derive(Clone, Default)]
 pub struct Scratch {
     open: Option<Arc<Open>>,
-    least: usize,
+    min_bytes: usize,
 }
 
 type Open = dyn Fn() -> io::Result<Box<dyn Medium>> + Send + Sync;
@@ -27,17 +27,17 @@ impl Scratch {
     /// Creates scratch space that writes each value of at least `min_bytes` bytes to its own medium from `open`, such
     /// as a temporary file, overwriting its content. If opening or writing fails, the value stays in memory.
     pub fn new<M: Read + Write + Seek + Send + 'static>(
-        least: usize,
+        min_bytes: usize,
         open: impl Fn() -> io::Result<M> + Send + Sync + 'static,
     ) -> Self {
         let boxed = move || open().map(|medium| Box::new(medium) as Box<dyn Medium>);
-        Self { open: Some(Arc::new(boxed)), least }
+        Self { open: Some(Arc::new(boxed)), min_bytes }
     }
 
     /// An empty spool for a value that will have `expected` bytes.
     #[must_use]
     pub fn spool(&self, expected: usize) -> Spool {
-        let open = self.open.as_ref().filter(|_| expected >= self.least);
+        let open = self.open.as_ref().filter(|_| expected >= self.min_bytes);
         let medium = open.and_then(|open| open().ok()).map(Mutex::new);
         Spool { medium, written: Vec::new(), rest: Vec::new(), expected }
     }
@@ -46,7 +46,7 @@ impl Scratch {
 impl fmt::Debug for Scratch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.open {
-            Some(_) => write!(f, "Scratch(from {} bytes on)", self.least),
+            Some(_) => write!(f, "Scratch(from {} bytes on)", self.min_bytes),
             None => f.write_str("Scratch(memory)"),
         }
     }
@@ -160,8 +160,8 @@ mod tests {
     use super::*;
 
     /// Returns scratch space whose media contain stale data and have a capacity of `room` bytes.
-    fn with_room(least: usize, room: usize) -> Scratch {
-        Scratch::new(least, move || Ok(Cursor::new(vec![0xee_u8; room].into_boxed_slice())))
+    fn with_room(min_bytes: usize, room: usize) -> Scratch {
+        Scratch::new(min_bytes, move || Ok(Cursor::new(vec![0xee_u8; room].into_boxed_slice())))
     }
 
     proptest! {

@@ -13,7 +13,7 @@ use crate::lanes::{LaneBits, Lanes, chunk_count, chunk_range};
 use crate::mask::{self, MaskKey, Sign};
 use crate::messages::{CHUNK_HEAD, ChunkData, SumChunk};
 use crate::spool::Blob;
-use crate::vector::{Shape, VectorKind, chunk_hash, root_of};
+use crate::vector::{Shape, VectorKind, chunk_hash, root_from_chunk_hashes};
 use crate::{CHUNK_LANES, packing, workers};
 
 /// An unmasked sum in packed form. Clones share its bytes.
@@ -26,9 +26,9 @@ pub struct PackedSum {
 impl PackedSum {
     /// Packs `lanes` as if they were the unmasked sum of a round.
     #[must_use]
-    pub fn of(bits: LaneBits, lanes: &Lanes) -> Self {
+    pub fn from_lanes(bits: LaneBits, lanes: &Lanes) -> Self {
         let shape = Shape { length: lanes.len(), bits };
-        let mut sum = Accumulator::new(shape, &Spare::default());
+        let mut sum = Accumulator::new(shape, &SpareBuffer::default());
         (0..chunk_count(shape.length)).for_each(|i| sum.add(i, &lanes.pack_chunk(bits, i)));
         Self { shape, frames: sum.frames.freeze() }
     }
@@ -71,7 +71,7 @@ impl PackedSum {
     pub(crate) fn messages(&self, context: Digest) -> impl Iterator<Item = SumChunk> {
         (0u32..).zip(0..chunk_count(self.shape.length)).map(move |(index, position)| {
             let Range { start, end } = packed_range(self.shape, position);
-            let data = ChunkData::within(self.frames.slice(start - CHUNK_HEAD..end));
+            let data = ChunkData::from_frame(self.frames.slice(start - CHUNK_HEAD..end));
             SumChunk { context, index, data }
         })
     }
@@ -95,7 +95,7 @@ pub(crate) struct Accumulator {
 
 impl Accumulator {
     /// Creates a zero sum, reusing the spare buffer if possible.
-    pub(crate) fn new(shape: Shape, spare: &Spare) -> Self {
+    pub(crate) fn new(shape: Shape, spare: &SpareBuffer) -> Self {
         let bytes = packed_range(shape, chunk_count(shape.length).saturating_sub(1)).end;
         Self { shape, frames: spare.take(bytes).unwrap_or_else(|| BytesMut::zeroed(bytes)) }
     }
@@ -116,12 +116,12 @@ impl Accumulator {
 
     /// The sum with these masks applied, and its root. A chunk is unpacked, unmasked, packed into its place and
     /// hashed while it is in the cache.
-    pub(crate) fn open(
+    pub(crate) fn unmask(
         mut self,
         ctx: &Digest,
         masks: &[(MaskKey, Sign)],
         threads: NonZeroUsize,
-        spare: &Spare,
+        spare: &SpareBuffer,
     ) -> (PackedSum, Digest) {
         let (shape, bits) = (self.shape, self.shape.bits);
         let frames = (0u32..).zip(self.frames.chunks_mut(stride(shape))).collect();
@@ -140,33 +140,33 @@ impl Accumulator {
         });
         let frames = self.frames.freeze();
         spare.keep(&frames);
-        (PackedSum { shape, frames }, root_of(VectorKind::Sum, ctx, shape, &hashes))
+        (PackedSum { shape, frames }, root_from_chunk_hashes(VectorKind::Sum, ctx, shape, &hashes))
     }
 }
 
 /// The buffer of the largest sum so far, which the next sum reuses once it is no longer referenced. If it were freed,
 /// an allocator with per-thread arenas would retain it and allocate as much again for the next thread.
 #[derive(Clone, Default)]
-pub(crate) struct Spare(Arc<Mutex<Bytes>>);
+pub(crate) struct SpareBuffer(Arc<Mutex<Bytes>>);
 
-impl Spare {
+impl SpareBuffer {
     fn take(&self, bytes: usize) -> Option<BytesMut> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let fitting = (kept.len() == bytes).then(|| std::mem::take(&mut *kept))?;
+        let mut buffer = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let fitting = (buffer.len() == bytes).then(|| std::mem::take(&mut *buffer))?;
         let mut memory = fitting.try_into_mut().ok()?;
         memory.fill(0);
         Some(memory)
     }
 
     fn keep(&self, frames: &Bytes) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if frames.len() >= kept.len() {
-            *kept = frames.clone();
+        let mut buffer = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if frames.len() >= buffer.len() {
+            *buffer = frames.clone();
         }
     }
 }
 
-impl fmt::Debug for Spare {
+impl fmt::Debug for SpareBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Spare")
     }

@@ -23,7 +23,7 @@ fn it_is_the_sum_of_what_stays_in_it_without_the_masks() {
     let masks = [(SelfSeed::copied(&[5; 32]).mask_key(&ctx).unwrap(), Sign::Minus)];
     for bits in [1, 7, 16, 17, 26, 32].map(|bits| LaneBits::new(bits).unwrap()) {
         for length in [1, CHUNK_LANES - 1, CHUNK_LANES, CHUNK_LANES + 1, 2 * CHUNK_LANES + 7] {
-            let (shape, spare) = (Shape { length, bits }, Spare::default());
+            let (shape, spare) = (Shape { length, bits }, SpareBuffer::default());
             let [a, b, gone] = [2_654_435_761, 40_503, 97].map(|factor| vector(shape, factor));
             let mut sum = Accumulator::new(shape, &spare);
             for index in 0..chunk_count(length) {
@@ -32,7 +32,7 @@ fn it_is_the_sum_of_what_stays_in_it_without_the_masks() {
                 }
                 sum.subtract(index, &gone.pack_chunk(bits, index));
             }
-            let (sum, root) = sum.open(&ctx, &masks, ONE.saturating_add(2), &spare);
+            let (sum, root) = sum.unmask(&ctx, &masks, ONE.saturating_add(2), &spare);
 
             let mut expected = a;
             expected.add_packed(bits, 0, &b.pack(bits));
@@ -42,7 +42,7 @@ fn it_is_the_sum_of_what_stays_in_it_without_the_masks() {
             }
             let expected = expected.reduced(bits);
             assert_eq!(sum.unpack(), expected);
-            assert_eq!(PackedSum::of(bits, &expected).unpack(), expected);
+            assert_eq!(PackedSum::from_lanes(bits, &expected).unpack(), expected);
             assert_eq!(root, vector_root(VectorKind::Sum, &ctx, bits, &expected));
             assert!(sum.packed().to_vec().unwrap() == expected.pack(bits));
             let pieces: Vec<u8> = sum.pieces().flat_map(|piece| piece.pack(bits)).collect();
@@ -53,9 +53,9 @@ fn it_is_the_sum_of_what_stays_in_it_without_the_masks() {
 
 #[test]
 fn its_frames_are_those_of_its_messages_and_no_copies() {
-    let (ctx, spare) = (hash("ctx", &[]), Spare::default());
+    let (ctx, spare) = (hash("ctx", &[]), SpareBuffer::default());
     let shape = Shape { length: CHUNK_LANES + 3, bits: LaneBits::new(26).unwrap() };
-    let (sum, _) = Accumulator::new(shape, &spare).open(&ctx, &[], ONE, &spare);
+    let (sum, _) = Accumulator::new(shape, &spare).unmask(&ctx, &[], ONE, &spare);
     assert_eq!(sum.messages(ctx).count(), 2);
     for chunk in sum.messages(ctx) {
         let message = ServerMessage::from(chunk.clone());
@@ -69,12 +69,12 @@ fn its_frames_are_those_of_its_messages_and_no_copies() {
 
 #[test]
 fn the_next_sum_takes_its_memory_once_nobody_has_it() {
-    let (ctx, spare) = (hash("ctx", &[]), Spare::default());
+    let (ctx, spare) = (hash("ctx", &[]), SpareBuffer::default());
     let (bits, length) = (LaneBits::FULL, 3);
     let opened = |length| {
         let mut sum = Accumulator::new(Shape { length, bits }, &spare);
         sum.add(0, &Lanes::from(vec![7u32; length]).pack(bits));
-        sum.open(&ctx, &[], ONE, &spare).0
+        sum.unmask(&ctx, &[], ONE, &spare).0
     };
     let (held, second) = (opened(length), opened(length));
     let place = second.frames.as_ptr();

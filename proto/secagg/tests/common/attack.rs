@@ -33,7 +33,7 @@ pub fn roomy() -> Cluster {
 }
 
 pub fn nodes(list: &[u16]) -> NodeSet {
-    NodeSet::of(5, list.iter().copied().map(NodeIndex))
+    NodeSet::from_nodes(5, list.iter().copied().map(NodeIndex))
 }
 
 /// Runs a round in which the aggregator changes its messages of one kind to the
@@ -75,7 +75,7 @@ pub fn attack_in(
 
 /// Asserts that the victim blames the aggregator with these words and sends nothing further.
 #[track_caller]
-pub fn refused(outcome: &Outcome, words: &str) {
+pub fn assert_refused(outcome: &Outcome, words: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
     assert_eq!(fault.blamed(), Some(Party::Aggregator), "{fault}");
     assert!(fault.to_string().contains(words), "{fault}");
@@ -101,7 +101,7 @@ pub fn disputes<T>(result: Result<T, Fault>, node: u16, words: &str) {
 
 /// Asserts that the victim stops, unable to determine whether this node or the aggregator is at fault.
 #[track_caller]
-pub fn disputed(outcome: &Outcome, node: u16, words: &str) {
+pub fn assert_disputed(outcome: &Outcome, node: u16, words: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
     disputes::<()>(Err(fault.clone()), node, words);
     assert!(!outcome.node_certified.contains(&VICTIM));
@@ -248,12 +248,12 @@ impl Tap {
     }
 
     /// The frame of a node's first message of a kind.
-    pub fn of_node(&self, node: u16, kind: Kind) -> Vec<u8> {
-        self.said_by(node, kind).encode()
+    pub fn frame_from_node(&self, node: u16, kind: Kind) -> Vec<u8> {
+        self.sent_by(node, kind).encode()
     }
 
     /// A node's first message of a kind.
-    pub fn said_by(&self, node: u16, kind: Kind) -> NodeMessage {
+    pub fn sent_by(&self, node: u16, kind: Kind) -> NodeMessage {
         let said = self.node.borrow();
         let found = said.iter().find(|(from, message)| from.0 == node && message.kind() == kind);
         found.unwrap_or_else(|| panic!("no {kind} of node {node}")).1.clone()

@@ -19,7 +19,7 @@ pub type Round = (Outcome, Vec<Vec<u32>>);
 
 /// Returns a set of the listed nodes, over a roster of six.
 pub fn six(list: &[u16]) -> NodeSet {
-    NodeSet::of(6, list.iter().copied().map(NodeIndex))
+    NodeSet::from_nodes(6, list.iter().copied().map(NodeIndex))
 }
 
 /// Runs a round in which the cheat changes its messages of one kind.

@@ -30,7 +30,7 @@ impl Gullible {
         assert_eq!(stored.last_spent(), None, "chains at step zero");
         // The stored epoch ends with the chain keys, 32 bytes each, in peer order.
         let bytes = stored.to_secret_bytes();
-        let peers: Vec<NodeIndex> = stored.reached().iter().collect();
+        let peers: Vec<NodeIndex> = stored.keyed_peers().iter().collect();
         let chains = bytes[bytes.len() - 32 * peers.len()..].as_chunks::<32>().0;
         let steps = round * u32::from(MAX_ATTEMPTS) + u32::from(attempt);
         let mut held = Vec::new();
@@ -79,9 +79,9 @@ pub fn open_one(
     masked: &[u32],
 ) -> Vec<u32> {
     let mut x = masked.to_vec();
-    let b = opened(of_self);
+    let b = reconstruct_seed(of_self);
     take_off(&expand(&b, "self mask", &[&ctx.0]), Sign::Minus, &mut x);
-    let z = opened(of_escrow);
+    let z = reconstruct_seed(of_escrow);
     for entry in commit.entries.iter().filter(|entry| granted.contains(entry.parcel.to)) {
         let peer = entry.parcel.to;
         let pad = expand(&z, "seal", &[&ctx.0, &peer.0.to_le_bytes()]);
@@ -99,10 +99,10 @@ fn take_off(key: &[u8; 32], sign: Sign, lanes: &mut [u32]) {
 }
 
 /// Reconstructs a seed from shares; in the complete graph a holder's slot is its index plus one.
-fn opened(shares: &[(NodeIndex, [u8; 32])]) -> [u8; 32] {
+fn reconstruct_seed(shares: &[(NodeIndex, [u8; 32])]) -> [u8; 32] {
     let slots: Vec<u8> = shares.iter().map(|(node, _)| node.0 as u8 + 1).collect();
     let shares: Vec<&[u8; 32]> = shares.iter().map(|(_, share)| share).collect();
-    *Interpolation::at_zero(&slots).unwrap().secret(&shares).unwrap()
+    *Interpolation::at_zero(&slots).unwrap().reconstruct(&shares).unwrap()
 }
 
 /// HKDF-Expand under a length-prefixed label.

@@ -292,14 +292,14 @@ impl Fixture {
     }
 
     /// Returns the empty node set.
-    pub fn nobody(&self) -> NodeSet {
+    pub fn empty_set(&self) -> NodeSet {
         NodeSet::new(NODES)
     }
 
     /// Real frames of every kind of the nodes.
     pub fn node_frames(&self) -> Vec<Vec<u8>> {
         let context = hash("ctx", &[]);
-        let against = NodeSet::of(NODES, [NodeIndex(2)]);
+        let against = NodeSet::from_nodes(NODES, [NodeIndex(2)]);
         let complaint = Complaint { context, against, signature: [0; 64] };
         let reveal = EpochReveal { context, roll: hash("roll", &[]), coin: [7; 32] };
         let others: [NodeMessage; 2] =
@@ -312,7 +312,7 @@ impl Fixture {
 
     /// Real frames of every kind of the aggregator.
     pub fn server_frames(&self) -> Vec<Vec<u8>> {
-        let blamed = NodeSet::of(NODES, [NodeIndex(3)]);
+        let blamed = NodeSet::from_nodes(NODES, [NodeIndex(3)]);
         let (context, reason) = (hash("ctx", &[]), AbortReason::TooFewUploads);
         let abort = Abort { context, reason, have: 2, need: 3, blamed, signature: [0; 64] };
         let abort = ServerMessage::from(abort.signed_by(&self.aggregator)).encode();

@@ -312,7 +312,7 @@ pub fn server_machine(bytes: &[u8]) {
 
 fn server_in_set_up(mut changes: Changes<'_>) {
     let fixture = fixture();
-    let (mut machine, _) = ServerEpoch::open(&fixture.server, 1, fixture.nobody());
+    let (mut machine, _) = ServerEpoch::open(&fixture.server, 1, fixture.empty_set());
     let frames: Vec<Vec<u8>> =
         fixture.setup_to_server.iter().map(|(_, frame)| frame.clone()).collect();
     for (at, (from, _)) in fixture.setup_to_server.iter().enumerate() {

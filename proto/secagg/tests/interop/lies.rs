@@ -49,7 +49,7 @@ pub const LIES: [Lie; 17] = [
         relay.signed_by(by).into()
     }),
     lie!("smaller than u_min", UploadGrant, |by, grant| {
-        grant.granted = NodeSet::of(5, [NodeIndex(0), VICTIM]);
+        grant.granted = NodeSet::from_nodes(5, [NodeIndex(0), VICTIM]);
         grant.signed_by(by).into()
     }),
     Lie("a turn too often", |_, message| {

@@ -36,7 +36,7 @@ pub struct Script<'a> {
 }
 
 /// A roster of nodes of both kinds.
-pub struct Mixed {
+pub struct MixedCluster {
     pub roster: Arc<Roster>,
     pub aggregator: Arc<Identity>,
     pub server: ServerConfig,
@@ -46,7 +46,7 @@ pub struct Mixed {
     pub gone: NodeSet,
 }
 
-impl Mixed {
+impl MixedCluster {
     pub fn new(python: &Path, thresholds: Thresholds, foreign: &[u16], plan: &Plan) -> Self {
         let (roster, identities, aggregator) = parties(thresholds);
         let player = |(node, identity): (u16, &Arc<Identity>)| {

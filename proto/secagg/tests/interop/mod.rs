@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 
 use common::{sends, state_of, words};
 use lies::{LIES, Lie, SETUP_LIES, VICTIM};
-use mixed::{Hook, Mixed, Script};
+use mixed::{Hook, MixedCluster, Script};
 use python::{folder, program, python};
 use rust_node::Plan;
 use tributary_secagg::messages::{Kind, ShareParcel, SignedMessage as _, UploadTurn};
@@ -65,7 +65,7 @@ fn every_dropout_in_the_complete_graph() {
     let rounds: Vec<(u8, u32)> = widths.into_iter().zip(lengths).collect();
     let plan = Plan::new(5, &rounds);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
-    let mut mixed = Mixed::new(python, thresholds, &[1, 3], &plan);
+    let mut mixed = MixedCluster::new(python, thresholds, &[1, 3], &plan);
     mixed.key(&Script::default());
     assert_eq!(mixed.facts.as_ref().unwrap().members, NodeSet::full(5));
     let mut expected = Expected(vec![Vec::new(); 5]);
@@ -74,7 +74,7 @@ fn every_dropout_in_the_complete_graph() {
         let mut script = gone_at(&[(foreign, kind), (own, EVERY_KIND[(at + 3) % 8])]);
         script.breaks = (at == 5).then_some(NodeIndex(1));
         let (quorum, evicted) = mixed.run(at, &script);
-        let lost = NodeSet::of(5, [foreign, own].map(NodeIndex));
+        let lost = NodeSet::from_nodes(5, [foreign, own].map(NodeIndex));
         assert_eq!(mixed.gone, lost, "round {at}");
         assert!(evicted.is_empty());
         expected.round(&NodeSet::full(5).difference(&lost), &quorum);
@@ -90,10 +90,13 @@ fn a_restart_and_dropouts_in_the_sparse_graph() {
     let plan = Plan::new(20, &[(26, 50), (11, 40), (32, 3)]);
     let thresholds =
         Thresholds { n: 20, corrupt: 0, quorum: 11, shamir_t: 8, u_min: 11, degree: 12 };
-    let mut mixed = Mixed::new(python, thresholds, &[0, 7, 13], &plan);
+    let mut mixed = MixedCluster::new(python, thresholds, &[0, 7, 13], &plan);
     mixed.key(&gone_at(&[(4, Kind::EpochStart), (9, Kind::EpochReveal)]));
     let members = mixed.facts.as_ref().unwrap().members.clone();
-    assert_eq!(members, NodeSet::full(20).difference(&NodeSet::of(20, [4, 9].map(NodeIndex))));
+    assert_eq!(
+        members,
+        NodeSet::full(20).difference(&NodeSet::from_nodes(20, [4, 9].map(NodeIndex)))
+    );
     let mut expected = Expected(vec![Vec::new(); 20]);
     let lost = [
         [(7, Kind::MaskedDone), (11, Kind::MaskedChunk)],
@@ -103,7 +106,7 @@ fn a_restart_and_dropouts_in_the_sparse_graph() {
     for (at, lost) in lost.iter().enumerate() {
         let (quorum, evicted) = mixed.run(at, &gone_at(lost));
         assert!(evicted.is_empty());
-        let lost = NodeSet::of(20, lost.map(|(node, _)| NodeIndex(node)));
+        let lost = NodeSet::from_nodes(20, lost.map(|(node, _)| NodeIndex(node)));
         expected.round(&members.difference(&lost), &quorum);
     }
     assert_eq!(mixed.end(), expected.0);
@@ -116,7 +119,7 @@ fn a_lying_aggregator_keys_nobody() {
     let thresholds = Thresholds { n: 8, corrupt: 0, quorum: 5, shamir_t: 5, u_min: 5, degree: 6 };
     let plan = Plan::new(8, &[(32, 1)]);
     for Lie(words, change) in &SETUP_LIES {
-        let mut mixed = Mixed::new(python, thresholds, &[VICTIM.0], &plan);
+        let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
         mixed.key(&Script { lie: Some((VICTIM, Box::new(change))), ..Script::default() });
         assert!(!mixed.facts.as_ref().unwrap().members.contains(VICTIM), "{words}");
         let notes = mixed.end().swap_remove(usize::from(VICTIM.0));
@@ -130,7 +133,7 @@ fn a_lying_aggregator_is_refused() {
     let Some(python) = python() else { return };
     let plan = Plan::new(5, &[(26, 10); LIES.len() + 2]);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
-    let mut mixed = Mixed::new(python, thresholds, &[VICTIM.0], &plan);
+    let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
     mixed.key(&Script::default());
     for (at, Lie(_, change)) in LIES.iter().enumerate() {
         let lie = Some((VICTIM, Box::new(change) as Hook<'_>));
@@ -161,7 +164,7 @@ fn late_turns_and_pieces_of_the_sum() {
     let Some(python) = python() else { return };
     let plan = Plan::new(5, &[(26, 10)]);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
-    let mut mixed = Mixed::new(python, thresholds, &[VICTIM.0], &plan);
+    let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
     mixed.key(&Script::default());
     let sum = RefCell::new(None);
     let again: Hook<'_> = Box::new(|_, message| {
@@ -186,16 +189,16 @@ fn late_turns_and_pieces_of_the_sum() {
 }
 
 /// The evicted nodes, the survivors, and each node's log.
-type Dealt = (NodeSet, Option<NodeSet>, Vec<Vec<String>>);
+type DealingOutcome = (NodeSet, Option<NodeSet>, Vec<Vec<String>>);
 
 /// A round of seven nodes, two of them in Python, in which some of this crate's nodes deal
 /// badly: what they change of their entry for the Python node is signed again.
-fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<Dealt> {
+fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<DealingOutcome> {
     let python = python()?;
     let plan = Plan::new(7, &[(16, 10)]);
     // One node may be corrupt, and at least five must survive.
     let thresholds = Thresholds::complete_graph(7, 0.1, 0.3, 4).unwrap();
-    let mut mixed = Mixed::new(python, thresholds, &[1, VICTIM.0], &plan);
+    let mut mixed = MixedCluster::new(python, thresholds, &[1, VICTIM.0], &plan);
     mixed.key(&Script::default());
     let (view, _) = mixed.plan.0[0].clone();
     let facts = mixed.facts.clone().unwrap();
@@ -250,8 +253,8 @@ fn a_complaint_is_understood() {
         [|parcel| parcel.sealed_shares[20] ^= 1, |parcel| parcel.slot ^= 1];
     for change in changes {
         let Some((evicted, summed, notes)) = badly_dealt(&[0], change) else { return };
-        assert_eq!(evicted, NodeSet::of(7, [NodeIndex(0), VICTIM]));
-        assert_eq!(summed, Some(NodeSet::of(7, [1, 2, 4, 5, 6].map(NodeIndex))));
+        assert_eq!(evicted, NodeSet::from_nodes(7, [NodeIndex(0), VICTIM]));
+        assert_eq!(summed, Some(NodeSet::from_nodes(7, [1, 2, 4, 5, 6].map(NodeIndex))));
         assert_eq!(notes[usize::from(VICTIM.0)], ["complained 0", "aborted 11"]);
         assert!(notes[1].len() == 1 && notes[1] == notes[2]);
     }
@@ -266,8 +269,8 @@ fn a_complaint_before_the_end_is_understood() {
     else {
         return;
     };
-    assert_eq!(evicted, NodeSet::of(7, [VICTIM]));
-    assert_eq!(summed, Some(NodeSet::full(7).difference(&NodeSet::of(7, [VICTIM]))));
+    assert_eq!(evicted, NodeSet::from_nodes(7, [VICTIM]));
+    assert_eq!(summed, Some(NodeSet::full(7).difference(&NodeSet::from_nodes(7, [VICTIM]))));
     let [complained, stopped, ..] = notes[usize::from(VICTIM.0)].as_slice() else {
         panic!("{notes:?}")
     };

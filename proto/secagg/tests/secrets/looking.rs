@@ -7,19 +7,19 @@ use std::cell::Cell;
 
 /// Maximum number of 16-byte patterns watched per thread. Patterns are stored bit-inverted. Otherwise the scan would
 /// find their own stack copies, which padding bytes can carry to the heap.
-const WATCHED: usize = 8;
+const MAX_PATTERNS: usize = 8;
 
 thread_local! {
-    static PATTERNS: Cell<[[u8; 16]; WATCHED]> = const { Cell::new([[0; 16]; WATCHED]) };
+    static PATTERNS: Cell<[[u8; 16]; MAX_PATTERNS]> = const { Cell::new([[0; 16]; MAX_PATTERNS]) };
     static USED: Cell<usize> = const { Cell::new(0) };
     static FOUND: Cell<usize> = const { Cell::new(0) };
 }
 
-struct Looking;
+struct ScanningAllocator;
 
-impl Looking {
+impl ScanningAllocator {
     /// Counts the watched patterns in a block.
-    fn look(block: &[u8]) {
+    fn scan_block(block: &[u8]) {
         let used = USED.try_with(Cell::get).unwrap_or(0);
         if used == 0 || block.len() < 16 {
             return;
@@ -35,7 +35,7 @@ impl Looking {
 }
 
 // SAFETY: every call goes to the system's allocator with the arguments as they came.
-unsafe impl GlobalAlloc for Looking {
+unsafe impl GlobalAlloc for ScanningAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc`. The block is zeroed, so that `dealloc` never
         // reads uninitialised memory.
@@ -45,24 +45,24 @@ unsafe impl GlobalAlloc for Looking {
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the block is live until it is given back below, has `layout.size()`
         // bytes, and all of them are initialised, because `alloc` gave out zeros.
-        Self::look(unsafe { std::slice::from_raw_parts(block, layout.size()) });
+        Self::scan_block(unsafe { std::slice::from_raw_parts(block, layout.size()) });
         // SAFETY: the caller keeps the contract of `GlobalAlloc::dealloc`.
         unsafe { System.dealloc(block, layout) }
     }
 }
 
 #[global_allocator]
-static ALLOCATOR: Looking = Looking;
+static ALLOCATOR: ScanningAllocator = ScanningAllocator;
 
 /// Counts the occurrences of the patterns in memory that `work` frees on this thread.
 pub fn left_behind(patterns: &[[u8; 16]], work: impl FnOnce()) -> usize {
-    let mut all = [[0; 16]; WATCHED];
+    let mut all = [[0; 16]; MAX_PATTERNS];
     for (slot, pattern) in all.iter_mut().zip(patterns) {
         *slot = *pattern;
     }
     PATTERNS.set(all);
     FOUND.set(0);
-    USED.set(patterns.len().min(WATCHED));
+    USED.set(patterns.len().min(MAX_PATTERNS));
     work();
     USED.set(0);
     FOUND.get()

@@ -44,7 +44,7 @@ fn first_half(key: &[u8]) -> [u8; 16] {
 /// Returns the chain keys at the end of a stored epoch.
 fn links(epoch: &NodeEpoch) -> Vec<[u8; 32]> {
     let bytes = epoch.to_secret_bytes();
-    let count = epoch.reached().len();
+    let count = epoch.keyed_peers().len();
     bytes[bytes.len() - 32 * count..].as_chunks::<32>().0.to_vec()
 }
 
@@ -85,7 +85,7 @@ fn an_epoch_leaves_no_link_behind() {
     let found = left_behind(&patterns, || {
         let bytes = epoch.to_secret_bytes();
         let again = NodeEpoch::from_secret_bytes(&roster, &bytes).unwrap();
-        assert_eq!(again.reached().len(), 3);
+        assert_eq!(again.keyed_peers().len(), 3);
         drop((epoch, bytes, again));
     });
     assert_eq!(found, 0);

@@ -12,7 +12,7 @@ use crate::common::{Cluster, lanes, sends};
 
 /// A recording of a node's traffic in one attempt.
 #[derive(Default)]
-pub struct Recorded {
+pub struct RecordedAttempt {
     pub frames: Vec<Vec<u8>>,
     /// Node 0's `Debug` output after every step.
     pub looks: Vec<String>,
@@ -22,12 +22,12 @@ pub struct Recorded {
 }
 
 /// Runs one attempt with equal vectors everywhere, and remembers everything.
-pub fn record(cluster: &mut Cluster, view: &RoundView, x: &[u32]) -> Recorded {
+pub fn record(cluster: &mut Cluster, view: &RoundView, x: &[u32]) -> RecordedAttempt {
     let cohort = NodeSet::full(cluster.size());
     let (mut server, out) =
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), cohort).unwrap();
     let mut machines: BTreeMap<NodeIndex, NodeRound> = BTreeMap::new();
-    let mut recorded = Recorded::default();
+    let mut recorded = RecordedAttempt::default();
     let mut queue = sends(out);
     while !queue.is_empty() {
         let mut answers = Vec::new();
@@ -65,7 +65,7 @@ fn follow(
     view: &RoundView,
     x: &[u32],
     answers: &mut Vec<(NodeIndex, NodeMessage)>,
-    recorded: &mut Recorded,
+    recorded: &mut RecordedAttempt,
 ) {
     for output in outputs {
         if node == NodeIndex(0) {

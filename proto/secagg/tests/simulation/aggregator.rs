@@ -13,7 +13,7 @@ use tributary_secagg::{
 
 use super::checks::At;
 use super::node::Results;
-use super::plan::{Plan, Who, pick};
+use super::plan::{CrashTarget, Plan, pick};
 use super::world::{Ending, Event, Frame, Payload, Session, World, decode_node};
 
 /// The durable state, which survives a crash.
@@ -57,10 +57,10 @@ pub struct AggregatorHost {
 }
 
 /// Maximum number of waits for nodes to return. Each wait is longer than a reconnect takes.
-const MOST_WAITS: u32 = 8;
+const MAX_WAITS: u32 = 8;
 
 /// Maximum number of epochs to try.
-const MOST_EPOCHS: u32 = 6;
+const MAX_EPOCH_TRIES: u32 = 6;
 
 impl AggregatorHost {
     pub fn new(roster: &Arc<Roster>, identity: Arc<Identity>, plan: &Plan) -> Self {
@@ -99,7 +99,7 @@ impl World {
     fn connected(&self) -> NodeSet {
         let n = self.plan.thresholds.n;
         let stands = |node: &NodeIndex| self.links[usize::from(node.0)].connected;
-        NodeSet::of(n, (0..n).map(NodeIndex).filter(stands))
+        NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(stands))
     }
 
     /// The largest cohort among these nodes that every one of them would accept.
@@ -128,7 +128,7 @@ impl World {
         let due = round >= disk.epoch_round + self.plan.rounds_per_epoch;
         let facts = disk.facts.clone().filter(|_| !due);
         let cohort = facts.as_ref().and_then(|facts| self.cohort(facts, &connected));
-        let waited = self.aggregator.waits >= MOST_WAITS;
+        let waited = self.aggregator.waits >= MAX_WAITS;
         match (facts, cohort) {
             (Some(facts), Some(cohort)) => self.open_attempt(&facts, cohort),
             (facts, _) if enough && (facts.is_none() || waited) => self.open_epoch(),
@@ -146,7 +146,7 @@ impl World {
 
     fn open_epoch(&mut self) {
         let epoch = self.aggregator.disk.epoch + 1;
-        if epoch > MOST_EPOCHS {
+        if epoch > MAX_EPOCH_TRIES {
             self.ending = Some(Ending::Stopped("no epoch comes about".to_owned()));
             return;
         }
@@ -249,7 +249,7 @@ impl World {
         for node in 0..self.plan.thresholds.n {
             self.disconnect(NodeIndex(node));
         }
-        self.comes_back(Who::Aggregator);
+        self.comes_back(CrashTarget::Aggregator);
     }
 
     pub fn restart_aggregator(&mut self) {

@@ -22,7 +22,7 @@ pub struct Checks {
     /// The context of a node's attempt.
     opened: BTreeMap<(NodeIndex, At), Digest>,
     /// The first version of each message that a node may send only once per context.
-    said: BTreeMap<(NodeIndex, Digest, String), Digest>,
+    sent_once: BTreeMap<(NodeIndex, Digest, String), Digest>,
     /// The nodes that uploaded in each attempt.
     uploads: BTreeSet<(NodeIndex, At)>,
     /// Which kind of a node's shares was revealed under a context.
@@ -95,7 +95,7 @@ impl Checks {
             NodeMessage::MaskedChunk(chunk) => format!("chunk {}", chunk.index),
             other => other.kind().to_string(),
         };
-        let known = *self.said.entry((node, ctx, name.clone())).or_insert(frame);
+        let known = *self.sent_once.entry((node, ctx, name.clone())).or_insert(frame);
         self.hold(known == frame, || {
             format!("node {node} says two different things under one context: {name}")
         });
@@ -163,7 +163,7 @@ impl Checks {
     }
 
     /// Records any other violation.
-    pub fn never(&mut self, what: String) {
+    pub fn record_violation(&mut self, what: String) {
         self.hold(false, || what);
     }
 }

@@ -41,7 +41,7 @@ mod world;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use plan::{Driver, Faults, Plan, Step, When, Who};
+use plan::{CrashTarget, CrashTiming, Driver, Faults, Plan, Step};
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{NodeIndex, Thresholds};
 use world::{Ending, World};
@@ -84,7 +84,7 @@ fn seeds() {
                     if seed >= seeds {
                         return;
                     }
-                    let world = run(Plan::of(seed));
+                    let world = run(Plan::from_seed(seed));
                     done.fetch_add(
                         u64::from(world.ending == Some(Ending::Done)),
                         Ordering::Relaxed,
@@ -110,7 +110,7 @@ fn seeds() {
 #[test]
 fn one_seed() {
     let Some(seed) = number("TRIBUTARY_SIM_SEED") else { return };
-    let mut world = World::new(Plan::of(seed));
+    let mut world = World::new(Plan::from_seed(seed));
     println!("{:#?}", world.plan);
     world.run();
     println!("{}\n{:?}", world.trace.join("\n"), world.ending);
@@ -120,7 +120,7 @@ fn one_seed() {
 #[test]
 fn a_seed_gives_the_same_events_every_time() {
     for seed in [3, 11, 23, 36] {
-        let (one, other) = (run(Plan::of(seed)), run(Plan::of(seed)));
+        let (one, other) = (run(Plan::from_seed(seed)), run(Plan::from_seed(seed)));
         assert!(one.trace.len() > 50);
         assert_eq!(one.trace, other.trace, "seed {seed}");
         assert_eq!(one.ending, other.ending);
@@ -140,7 +140,7 @@ fn a_calm_run_certifies_every_round() {
 /// record, and the aggregator's also between two receivers.
 #[test]
 fn a_crash_at_every_durable_step() {
-    let node = Who::Node(NodeIndex(1));
+    let node = CrashTarget::Node(NodeIndex(1));
     let of_node = [
         Kind::EpochHello,
         Kind::EpochKem,
@@ -170,22 +170,22 @@ fn a_crash_at_every_durable_step() {
     ];
     let mut points = Vec::new();
     for kind in of_node {
-        points.push((node, Step::Message(kind), When::Before));
+        points.push((node, Step::Message(kind), CrashTiming::Before));
         // Uploads are not persisted, so there is no crash point between persisting and sending.
         if !matches!(kind, Kind::MaskedChunk | Kind::MaskedDone) {
-            points.push((node, Step::Message(kind), When::After));
+            points.push((node, Step::Message(kind), CrashTiming::After));
         }
     }
     for step in [Step::Charge, Step::Certificate] {
-        points.extend([(node, step, When::Before), (node, step, When::After)]);
+        points.extend([(node, step, CrashTiming::Before), (node, step, CrashTiming::After)]);
     }
     for kind in of_aggregator {
-        for when in [When::Before, When::After, When::Midway] {
-            points.push((Who::Aggregator, Step::Message(kind), when));
+        for when in [CrashTiming::Before, CrashTiming::After, CrashTiming::Midway] {
+            points.push((CrashTarget::Aggregator, Step::Message(kind), when));
         }
     }
-    for when in [When::Before, When::After] {
-        points.push((Who::Aggregator, Step::Facts, when));
+    for when in [CrashTiming::Before, CrashTiming::After] {
+        points.push((CrashTarget::Aggregator, Step::Facts, when));
     }
     for (number, point) in points.into_iter().enumerate() {
         // With a floor of 4 the other nodes can continue alone; with 5 they need every node.
@@ -220,7 +220,7 @@ fn a_driver_that_forgets_the_charge_is_found() {
 
 #[test]
 fn a_driver_that_restores_an_old_epoch_is_found() {
-    let crash = (Who::Node(NodeIndex(1)), Step::Message(Kind::Ready), When::Before);
+    let crash = (CrashTarget::Node(NodeIndex(1)), Step::Message(Kind::Ready), CrashTiming::Before);
     let found = violations(|seed| Plan {
         driver: Driver::RestoresOldBackup,
         crash_at: Some(crash),
@@ -250,7 +250,7 @@ fn every_frame_may_be_repeated() {
 #[test]
 fn a_sparse_graph_with_many_missing_nodes_blames_nobody() {
     let found = violations(|seed| {
-        let of = Plan::of(25 * seed + 7);
+        let of = Plan::from_seed(25 * seed + 7);
         let faults = Faults { crash: 120, breaks: 60, lasting: 6000, patience: 20, ..of.faults };
         let thresholds = Thresholds { u_min: 11, ..of.thresholds };
         Plan { thresholds, faults, length: 5, max_attempts: 4, ..of }

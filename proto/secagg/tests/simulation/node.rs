@@ -11,7 +11,7 @@ use tributary_secagg::{
 };
 
 use super::checks::At;
-use super::plan::{Driver, Plan, Step, When, Who, pick};
+use super::plan::{CrashTarget, CrashTiming, Driver, Plan, Step, pick};
 use super::world::{Event, Frame, Payload, Session, Work, World, decode_server};
 use crate::common::{Keying, lanes, words};
 
@@ -217,7 +217,8 @@ impl World {
                 NodeOutput::Send(message) => self.store_and_send(node, message, |_| ()),
                 NodeOutput::Upload(upload) => self.upload(node, upload),
                 NodeOutput::Complained { against, why } => {
-                    self.checks.never(format!("node {node} complains about {against}: {why}"));
+                    self.checks
+                        .record_violation(format!("node {node} complains about {against}: {why}"));
                 }
                 NodeOutput::Stopped(fault) => {
                     self.checks.fault(&format!("node {node}"), &fault);
@@ -294,12 +295,12 @@ impl World {
 
     /// Stores what a step needs; false if the node crashed before or after.
     fn store(&mut self, node: NodeIndex, step: Step, what: impl FnOnce(&mut Disk)) -> bool {
-        if self.crashes_here(Who::Node(node), step, When::Before) {
+        if self.crashes_here(CrashTarget::Node(node), step, CrashTiming::Before) {
             self.crash_node(node);
             return false;
         }
         what(&mut self.host(node).disk);
-        if self.crashes_here(Who::Node(node), step, When::After) {
+        if self.crashes_here(CrashTarget::Node(node), step, CrashTiming::After) {
             self.crash_node(node);
             return false;
         }
@@ -324,7 +325,7 @@ impl World {
                 return;
             }
             let step = Step::Message(message.kind());
-            if self.crashes_here(Who::Node(node), step, When::Before) {
+            if self.crashes_here(CrashTarget::Node(node), step, CrashTiming::Before) {
                 return self.crash_node(node);
             }
             self.emit(node, &message);
@@ -351,7 +352,7 @@ impl World {
         host.received = 0;
         host.outbox.clear();
         self.disconnect(node);
-        self.comes_back(Who::Node(node));
+        self.comes_back(CrashTarget::Node(node));
     }
 
     pub fn restart_node(&mut self, node: NodeIndex) {

@@ -5,7 +5,7 @@ use tributary_secagg::{NodeIndex, NodeSet, ResultQc, ServerMessage, ServerOutput
 
 use super::aggregator::{Activity, Disk};
 use super::node::Results;
-use super::plan::{Step, When, Who, pick};
+use super::plan::{CrashTarget, CrashTiming, Step, pick};
 use super::world::{Event, Frame, Payload, World};
 
 impl World {
@@ -16,7 +16,11 @@ impl World {
             match output {
                 ServerOutput::Send(node, message) => {
                     sent |= message.kind() != Kind::UploadTurn;
-                    self.store_and_send_all(&NodeSet::of(n, [node]), &message, &mut stepped);
+                    self.store_and_send_all(
+                        &NodeSet::from_nodes(n, [node]),
+                        &message,
+                        &mut stepped,
+                    );
                 }
                 ServerOutput::SendAll(nodes, message) => {
                     sent = true;
@@ -101,12 +105,12 @@ impl World {
 
     /// Persists a step. Returns false if the aggregator crashed just before or after.
     fn store_at_aggregator(&mut self, step: Step, what: impl FnOnce(&mut Disk)) -> bool {
-        if self.crashes_here(Who::Aggregator, step, When::Before) {
+        if self.crashes_here(CrashTarget::Aggregator, step, CrashTiming::Before) {
             self.crash_aggregator();
             return false;
         }
         what(&mut self.aggregator.disk);
-        if self.crashes_here(Who::Aggregator, step, When::After) {
+        if self.crashes_here(CrashTarget::Aggregator, step, CrashTiming::After) {
             self.crash_aggregator();
             return false;
         }
@@ -123,7 +127,11 @@ impl World {
         let kind = message.kind();
         for node in nodes.iter() {
             if *stepped == Some(kind) {
-                if self.crashes_here(Who::Aggregator, Step::Message(kind), When::Midway) {
+                if self.crashes_here(
+                    CrashTarget::Aggregator,
+                    Step::Message(kind),
+                    CrashTiming::Midway,
+                ) {
                     return self.crash_aggregator();
                 }
             } else {
@@ -152,12 +160,12 @@ impl World {
                 stored
             }
             ServerMessage::ResultQc(certificate) => {
-                if self.crashes_here(Who::Aggregator, step, When::Before) {
+                if self.crashes_here(CrashTarget::Aggregator, step, CrashTiming::Before) {
                     self.crash_aggregator();
                     return false;
                 }
                 self.certify(certificate);
-                if self.crashes_here(Who::Aggregator, step, When::After) {
+                if self.crashes_here(CrashTarget::Aggregator, step, CrashTiming::After) {
                     self.crash_aggregator();
                     return false;
                 }

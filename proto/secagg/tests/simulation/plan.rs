@@ -17,7 +17,7 @@ pub fn chance(rng: &mut ChaCha20Rng, parts: u64) -> bool {
 
 /// The party that crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Who {
+pub enum CrashTarget {
     Node(NodeIndex),
     Aggregator,
 }
@@ -37,7 +37,7 @@ pub enum Step {
 
 /// The moment of a crash within a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum When {
+pub enum CrashTiming {
     /// Nothing was stored yet.
     Before,
     /// The step is persisted, but nothing has been sent.
@@ -98,12 +98,12 @@ pub struct Plan {
     pub faults: Faults,
     pub driver: Driver,
     /// The one crash of a run that has no others.
-    pub crash_at: Option<(Who, Step, When)>,
+    pub crash_at: Option<(CrashTarget, Step, CrashTiming)>,
 }
 
 impl Plan {
     /// Derives a plan from a seed. Every 25th uses the sparse graph.
-    pub fn of(seed: u64) -> Self {
+    pub fn from_seed(seed: u64) -> Self {
         let mut rng = ChaCha20Rng::seed_from_u64(seed);
         let rng = &mut rng;
         let thresholds = if seed % 25 == 7 { sparse() } else { complete(rng) };
@@ -170,7 +170,7 @@ impl Plan {
             rounds_per_epoch: 8,
             uploads: 2,
             faults,
-            ..Self::of(seed)
+            ..Self::from_seed(seed)
         }
     }
 }

@@ -11,7 +11,7 @@ use tributary_secagg::{Limits, NodeIndex, NodeMessage, ServerMessage};
 use super::aggregator::AggregatorHost;
 use super::checks::{At, Checks};
 use super::node::NodeHost;
-use super::plan::{Plan, Step, When, Who, chance, pick};
+use super::plan::{CrashTarget, CrashTiming, Plan, Step, chance, pick};
 
 /// The scope of a frame: an epoch setup or an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub enum Event {
     Work { node: NodeIndex, life: u32, work: Work },
     Join(NodeIndex),
     Heal(NodeIndex),
-    Restart(Who),
+    Restart(CrashTarget),
     GiveUp { node: NodeIndex, connection: u32, life: u32 },
     Deadline { life: u32, timer: u32, widen: bool },
     State { life: u32 },
@@ -96,7 +96,7 @@ pub struct World {
 }
 
 /// More events than any run of these sizes needs.
-const MOST_EVENTS: u32 = 60_000;
+const MAX_EVENTS: u32 = 60_000;
 
 impl World {
     pub fn new(plan: Plan) -> Self {
@@ -138,17 +138,19 @@ impl World {
 
     /// Runs to the end, the first violation, or too many events.
     pub fn run(&mut self) {
-        for _ in 0..MOST_EVENTS {
+        for _ in 0..MAX_EVENTS {
             if self.ending.is_some() || self.checks.violation().is_some() {
                 return;
             }
             let Some(((time, _), event)) = self.queue.pop_first() else {
-                return self.checks.never("nothing happens any more: the run hangs".to_owned());
+                return self
+                    .checks
+                    .record_violation("nothing happens any more: the run hangs".to_owned());
             };
             self.now = time;
             self.happen(event);
         }
-        self.checks.never("the run does not end".to_owned());
+        self.checks.record_violation("the run does not end".to_owned());
     }
 
     pub fn later(&mut self, wait: u64, event: Event) {
@@ -161,10 +163,10 @@ impl World {
     }
 
     /// Whether `who` crashes here.
-    pub fn crashes_here(&mut self, who: Who, step: Step, when: When) -> bool {
+    pub fn crashes_here(&mut self, who: CrashTarget, step: Step, when: CrashTiming) -> bool {
         let parts = match who {
-            Who::Node(_) => self.plan.faults.crash,
-            Who::Aggregator => self.plan.faults.aggregator_crash,
+            CrashTarget::Node(_) => self.plan.faults.crash,
+            CrashTarget::Aggregator => self.plan.faults.aggregator_crash,
         };
         let meant = self.plan.crash_at == Some((who, step, when)) && self.crashes == 0;
         if meant || chance(&mut self.rng, parts) {
@@ -198,8 +200,8 @@ impl World {
                 self.links[usize::from(node.0)].cut = false;
                 self.join(node);
             }
-            Event::Restart(Who::Node(node)) => self.restart_node(node),
-            Event::Restart(Who::Aggregator) => self.restart_aggregator(),
+            Event::Restart(CrashTarget::Node(node)) => self.restart_node(node),
+            Event::Restart(CrashTarget::Aggregator) => self.restart_aggregator(),
             Event::GiveUp { node, connection, life } => {
                 let link = &self.links[usize::from(node.0)];
                 if !link.connected && link.connection == connection && self.aggregator.life == life
@@ -356,9 +358,9 @@ impl World {
     }
 
     /// Restarts `who` after a while, unless the crash was permanent.
-    pub fn comes_back(&mut self, who: Who) {
+    pub fn comes_back(&mut self, who: CrashTarget) {
         let for_good =
-            matches!(who, Who::Node(_)) && chance(&mut self.rng, self.plan.faults.lasting);
+            matches!(who, CrashTarget::Node(_)) && chance(&mut self.rng, self.plan.faults.lasting);
         if !for_good {
             let wait = pick(&mut self.rng, 1, 80);
             self.later(wait, Event::Restart(who));

@@ -134,7 +134,7 @@ fn commit(own: bool) -> (RoundCommit, Fields) {
     (commit, fields)
 }
 
-fn of_node() -> Vec<(NodeMessage, Fields)> {
+fn node_messages() -> Vec<(NodeMessage, Fields)> {
     let (context, signature, transcript) = (digest("context"), [0; 64], digest("transcript"));
     let (entry, chunk) = (hello(2, &context), vec![1, 255, 7]);
     let (complete, complete_fields) = commit(true);
@@ -261,7 +261,7 @@ fn manifest() -> SurvivorManifest {
     })
 }
 
-fn of_aggregator() -> Vec<(ServerMessage, Fields)> {
+fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
     let (context, signature, transcript) = (digest("context"), [0; 64], digest("transcript"));
     let (view, blamed) = (view(26, 1000), nodes(N, &[1]));
     let hellos = vec![hello(0, &context), hello(2, &context)];
@@ -389,11 +389,11 @@ pub fn frames() -> Vec<String> {
             ("frame", hx(frame)),
         ])
     };
-    let nodes = of_node().into_iter().map(|(message, fields)| {
+    let nodes = node_messages().into_iter().map(|(message, fields)| {
         let kind = message.kind().to_string();
         entry(kind, message.encode(), message.signed_statement(), fields)
     });
-    let aggregator = of_aggregator().into_iter().map(|(message, fields)| {
+    let aggregator = aggregator_messages().into_iter().map(|(message, fields)| {
         let kind = message.kind().to_string();
         entry(kind, message.encode(), message.signed_statement(), fields)
     });

@@ -68,7 +68,7 @@ fn identity(number: u16) -> Identity {
 }
 
 fn nodes(of: u16, indices: &[u16]) -> NodeSet {
-    NodeSet::of(of, indices.iter().copied().map(NodeIndex))
+    NodeSet::from_nodes(of, indices.iter().copied().map(NodeIndex))
 }
 
 /// Nodes 0 .. n and the aggregator 65535 of the test identities.
@@ -239,7 +239,7 @@ fn graphs() -> Vec<String> {
     let base = Thresholds { n: 0, corrupt: 0, quorum: 0, shamir_t: 0, u_min: 0, degree: 0 };
     let entry = |(n, degree, name): (u16, u16, &str)| {
         let thresholds = Thresholds { n, degree, ..base };
-        let graph = Graph::of(&thresholds, &digest(name));
+        let graph = Graph::new(&thresholds, &digest(name));
         let next = |node: &NodeIndex| {
             let behind = |other: &NodeIndex| {
                 graph.slot(*node, *other).is_some_and(|slot| u16::from(slot) == degree / 2 + 1)

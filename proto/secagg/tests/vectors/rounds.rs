@@ -37,7 +37,7 @@ fn cases() -> Vec<Case> {
 }
 
 /// The transcript of a round.
-struct Played {
+struct RoundTranscript {
     roster: Roster,
     coin: Digest,
     entry: String,
@@ -132,10 +132,10 @@ fn state_of(sum: &Lanes) -> Digest {
     hash("test state", &[&bytes])
 }
 
-fn play(case: &Case) -> Played {
+fn play(case: &Case) -> RoundTranscript {
     let roster = roster(case.thresholds);
     let (n, shared) = (roster.size(), Arc::new(roster.clone()));
-    let graph = tributary_secagg::Graph::of(&case.thresholds, &case.coin);
+    let graph = tributary_secagg::Graph::new(&case.thresholds, &case.coin);
     let view = view(case.bits, case.length);
     let bits = LaneBits::new(case.bits).unwrap();
     let player = |node: u16| {
@@ -169,7 +169,7 @@ fn play(case: &Case) -> Played {
     let mut queue: VecDeque<ServerOutput> = out.into();
     while let Some(output) = queue.pop_front() {
         let (to, message) = match output {
-            ServerOutput::Send(node, message) => (NodeSet::of(n, [node]), message),
+            ServerOutput::Send(node, message) => (NodeSet::from_nodes(n, [node]), message),
             ServerOutput::SendAll(nodes, message) => (nodes, message),
             ServerOutput::Opened { sum, survivors, .. } => {
                 let sum = sum.unpack();
@@ -215,7 +215,7 @@ fn play(case: &Case) -> Played {
         ("stored_epochs_afterwards", list(stored)),
         ("frames", list(frames)),
     ]);
-    Played { roster, coin: case.coin, entry, sent, received }
+    RoundTranscript { roster, coin: case.coin, entry, sent, received }
 }
 
 fn frame(way: &str, node: NodeIndex, bytes: &[u8]) -> String {
@@ -251,8 +251,8 @@ pub fn evidence() -> Vec<String> {
 
 /// Node 0 deals and one of its peers holds; the lost node's escrow key is opened by those that
 /// answered.
-fn claims(played: &Played) -> Vec<(&'static str, Evidence)> {
-    let graph = tributary_secagg::Graph::of(&played.roster.thresholds, &played.coin);
+fn claims(played: &RoundTranscript) -> Vec<(&'static str, Evidence)> {
+    let graph = tributary_secagg::Graph::new(&played.roster.thresholds, &played.coin);
     let lost = NodeIndex(if played.coin == Digest::ZERO { 1 } else { 6 });
     let dealer = NodeIndex(0);
     let holder = graph.peers(dealer).iter().find(|node| *node != lost).unwrap();

@@ -7,7 +7,7 @@ use rustls_pki_types::ServerName;
 use crate::error::TransportError;
 
 /// Maximum number of addresses in an endpoint.
-const MOST: usize = 16;
+const MAX_ADDRESSES: usize = 16;
 
 /// One address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Address {
 }
 
 /// Splits an endpoint into its addresses, without validating them.
-pub fn each(endpoint: &str) -> impl Iterator<Item = &str> {
+pub fn split_endpoint(endpoint: &str) -> impl Iterator<Item = &str> {
     endpoint.split(',').map(str::trim)
 }
 
@@ -65,10 +65,12 @@ pub fn check(endpoint: &str) -> Result<(), TransportError> {
 pub(crate) fn parse(endpoint: &str) -> Result<Vec<Address>, TransportError> {
     let invalid =
         |text: &str, problem| TransportError::Endpoint { endpoint: text.to_owned(), problem };
-    if each(endpoint).count() > MOST {
+    if split_endpoint(endpoint).count() > MAX_ADDRESSES {
         return Err(invalid(endpoint, "there must be at most 16 addresses"));
     }
-    each(endpoint).map(|one| Address::parse(one).map_err(|problem| invalid(one, problem))).collect()
+    split_endpoint(endpoint)
+        .map(|one| Address::parse(one).map_err(|problem| invalid(one, problem)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -104,8 +106,8 @@ mod tests {
     #[test]
     fn several_addresses_keep_their_order_and_have_a_limit() {
         assert_eq!(authorities("https://b:2, https://a:1,https://c:3"), ["b:2", "a:1", "c:3"]);
-        assert_eq!(authorities(&["https://a:1"; MOST].join(",")).len(), MOST);
-        let error = parse(&["https://a:1"; MOST + 1].join(",")).unwrap_err().to_string();
-        assert!(error.contains(&format!("at most {MOST} addresses")), "{error}");
+        assert_eq!(authorities(&["https://a:1"; MAX_ADDRESSES].join(",")).len(), MAX_ADDRESSES);
+        let error = parse(&["https://a:1"; MAX_ADDRESSES + 1].join(",")).unwrap_err().to_string();
+        assert!(error.contains(&format!("at most {MAX_ADDRESSES} addresses")), "{error}");
     }
 }

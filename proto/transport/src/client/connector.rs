@@ -19,15 +19,15 @@ use tokio_rustls::client::TlsStream;
 use crate::client::ClientOptions;
 use crate::client::address::Address;
 use crate::client::dial::{self, STAGGER, race};
-use crate::client::liveness::{Patience, Place, Watched};
+use crate::client::liveness::{Destination, MonitoredStream, SilenceLimits};
 use crate::client::proxy::Proxy;
 use crate::error::{Step, TransportError};
 use crate::socket;
 
 /// Tries per address after a connection went silent. A load balancer or proxy may route to the frozen process again.
-const TRIES: usize = 4;
+const TRIES_AFTER_SILENCE: usize = 4;
 /// Delay between the starts of those tries.
-const TRY_ALONE: Duration = Duration::from_secs(1);
+const RETRY_STAGGER: Duration = Duration::from_secs(1);
 
 /// Everything an attempt needs; a channel keeps it for reconnecting.
 pub(crate) struct Connector {
@@ -39,57 +39,64 @@ pub(crate) struct Connector {
 }
 
 /// A TLS connection on which the server's first bytes wait to be read.
-pub(crate) type Admitted = TlsStream<Watched<TcpStream>>;
+pub(crate) type AcceptedStream = TlsStream<MonitoredStream<TcpStream>>;
 
 impl Connector {
-    pub(crate) async fn connect(self: Arc<Self>) -> Result<Admitted, TransportError> {
-        let count = if self.options.liveness.silent().is_some() { TRIES } else { 1 };
-        let tries: Vec<_> = (0..count).map(|_| self.clone().at_any_address()).collect();
-        let admitted = race(tries, TRY_ALONE).await.map_err(TransportError::of_all)?;
+    pub(crate) async fn connect(self: Arc<Self>) -> Result<AcceptedStream, TransportError> {
+        let count = if self.options.liveness.silent().is_some() { TRIES_AFTER_SILENCE } else { 1 };
+        let tries: Vec<_> = (0..count).map(|_| self.clone().connect_to_any_address()).collect();
+        let admitted = race(tries, RETRY_STAGGER).await.map_err(TransportError::from_attempts)?;
         self.options.liveness.set_silent(None);
         Ok(admitted)
     }
 
-    async fn at_any_address(self: Arc<Self>) -> Result<Admitted, TransportError> {
+    async fn connect_to_any_address(self: Arc<Self>) -> Result<AcceptedStream, TransportError> {
         let silent = self.options.liveness.silent().map(|place| place.authority);
         let mut addresses = self.addresses.clone();
         addresses.sort_by_key(|address| Some(address.authority()) == silent);
-        let attempts: Vec<_> = addresses.into_iter().map(|to| self.clone().at(to)).collect();
-        race(attempts, STAGGER).await.map_err(TransportError::of_all)
+        let attempts: Vec<_> =
+            addresses.into_iter().map(|to| self.clone().connect_to_host(to)).collect();
+        race(attempts, STAGGER).await.map_err(TransportError::from_attempts)
     }
 
     /// Races connections to all IP addresses of one host.
-    async fn at(self: Arc<Self>, to: Address) -> Result<Admitted, TransportError> {
+    async fn connect_to_host(
+        self: Arc<Self>,
+        to: Address,
+    ) -> Result<AcceptedStream, TransportError> {
         if let Some(proxy) = &self.options.proxy
-            && proxy.leads_to(&to.host, to.port)
+            && proxy.applies_to(&to.host, to.port)
         {
-            return self.through(proxy, &to).await;
+            return self.connect_through_proxy(proxy, &to).await;
         }
         let authority = to.authority();
         let mut peers = self.tcp_step(&authority, dial::resolve(&to.host, to.port)).await?;
         let silent = self.options.liveness.silent().and_then(|place| place.peer);
         peers.sort_by_key(|peer| Some(*peer) == silent);
-        let attempts: Vec<_> =
-            peers.iter().copied().map(|peer| self.clone().directly(to.clone(), peer)).collect();
+        let attempts: Vec<_> = peers
+            .iter()
+            .copied()
+            .map(|peer| self.clone().connect_directly(to.clone(), peer))
+            .collect();
         race(attempts, STAGGER).await.map_err(|errors| {
             let refused =
                 |e: &TransportError| matches!(e, TransportError::ConnectionRefused { .. });
             if errors.iter().all(refused) {
-                TransportError::ConnectionRefused { endpoint: named(&to, &peers) }
+                TransportError::ConnectionRefused { endpoint: describe_endpoint(&to, &peers) }
             } else {
-                TransportError::of_all(errors)
+                TransportError::from_attempts(errors)
             }
         })
     }
 
-    async fn directly(
+    async fn connect_directly(
         self: Arc<Self>,
         to: Address,
         peer: SocketAddr,
-    ) -> Result<Admitted, TransportError> {
-        let endpoint = named(&to, &[peer]);
+    ) -> Result<AcceptedStream, TransportError> {
+        let endpoint = describe_endpoint(&to, &[peer]);
         let stream = self.tcp_step(&endpoint, TcpStream::connect(peer)).await?;
-        self.tls(stream, &to, Some(peer)).await
+        self.handshake(stream, &to, Some(peer)).await
     }
 
     /// Runs name resolution or a TCP connect under the connect timeout.
@@ -108,33 +115,38 @@ impl Connector {
         }
     }
 
-    async fn through(&self, proxy: &Proxy, to: &Address) -> Result<Admitted, TransportError> {
+    async fn connect_through_proxy(
+        &self,
+        proxy: &Proxy,
+        to: &Address,
+    ) -> Result<AcceptedStream, TransportError> {
         let (endpoint, limit, mut tried) = (to.authority(), self.options.connect_timeout, vec![]);
         let connected = timeout(limit, proxy.connect(&endpoint, &mut tried)).await;
         let (proxy, problem) = match connected {
-            Ok(Ok(stream)) => return self.tls(stream, to, None).await,
+            Ok(Ok(stream)) => return self.handshake(stream, to, None).await,
             Ok(Err(error)) => (proxy.to_string(), error.to_string()),
-            Err(_) => {
-                (dial::named(&proxy.to_string(), &tried), format!("no answer within {limit:?}"))
-            }
+            Err(_) => (
+                dial::describe_host(&proxy.to_string(), &tried),
+                format!("no answer within {limit:?}"),
+            ),
         };
         Err(TransportError::Proxy { endpoint, proxy, problem })
     }
 
-    async fn tls(
+    async fn handshake(
         &self,
         stream: TcpStream,
         to: &Address,
         peer: Option<SocketAddr>,
-    ) -> Result<Admitted, TransportError> {
+    ) -> Result<AcceptedStream, TransportError> {
         let (endpoint, options) = (to.authority(), &self.options);
         socket::tune(&stream).map_err(|error| TransportError::from_connect(&endpoint, &error))?;
-        let patience = Patience {
+        let limits = SilenceLimits {
             with_pulse: options.silence_limit,
-            without: options.keep_alive_interval.saturating_add(options.keep_alive_timeout),
+            without_pulse: options.keep_alive_interval.saturating_add(options.keep_alive_timeout),
         };
-        let place = Place { authority: endpoint.clone(), peer };
-        let stream = Watched::new(stream, place, options.liveness.clone(), patience);
+        let place = Destination { authority: endpoint.clone(), peer };
+        let stream = MonitoredStream::new(stream, place, options.liveness.clone(), limits);
         let handshake = async {
             let connector = TlsConnector::from(self.config.clone());
             let mut tls = connector.connect(to.name.clone(), stream).await?;
@@ -148,7 +160,7 @@ impl Connector {
                 Err(TransportError::from_handshake(&endpoint, &error, self.own_not_after))
             }
             _ => {
-                let endpoint = named(to, peer.as_slice());
+                let endpoint = describe_endpoint(to, peer.as_slice());
                 Err(TransportError::TimedOut { endpoint, step: Step::Handshake, limit })
             }
         }
@@ -156,7 +168,7 @@ impl Connector {
 }
 
 /// Formats `host:port`, with the resolved IP addresses if the host is a name.
-fn named(to: &Address, peers: &[SocketAddr]) -> String {
+fn describe_endpoint(to: &Address, peers: &[SocketAddr]) -> String {
     let is_name = to.host.parse::<IpAddr>().is_err();
-    dial::named(&to.authority(), if is_name { peers } else { &[] })
+    dial::describe_host(&to.authority(), if is_name { peers } else { &[] })
 }

@@ -29,7 +29,7 @@ pub(crate) async fn connect(
 /// The addresses of a host, at least one, in the order in which to try them.
 pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let found: Vec<SocketAddr> = lookup_host((host, port)).await?.collect();
-    if found.is_empty() { Err(all_failed(&[])) } else { Ok(interleaved(found)) }
+    if found.is_empty() { Err(all_failed(&[])) } else { Ok(interleave_families(found)) }
 }
 
 /// Returns the first successful result, or all errors. Each attempt starts when another fails, or after `stagger`.
@@ -59,13 +59,13 @@ where
 }
 
 /// `host:port` with the addresses that were tried, for errors.
-pub(crate) fn named(host: &str, tried: &[SocketAddr]) -> String {
+pub(crate) fn describe_host(host: &str, tried: &[SocketAddr]) -> String {
     let tried: Vec<String> = tried.iter().map(ToString::to_string).collect();
     if tried.is_empty() { host.to_owned() } else { format!("{host} (tried {})", tried.join(", ")) }
 }
 
 /// Interleaves the address families, starting with the resolver's first choice (RFC 8305, section 4).
-fn interleaved(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
+fn interleave_families(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let first = found.first().is_some_and(SocketAddr::is_ipv6);
     let (favoured, other): (Vec<_>, Vec<_>) =
         found.into_iter().partition(|address| address.is_ipv6() == first);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     /// Returns a local address whose listener has been closed.
-    async fn deserted() -> SocketAddr {
+    async fn closed_address() -> SocketAddr {
         TcpListener::bind(("127.0.0.1", 0)).await.unwrap().local_addr().unwrap()
     }
 
@@ -118,10 +118,10 @@ mod tests {
     fn the_families_take_turns() {
         let six = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1"];
         let found = addresses(&[six[0], six[1], six[2], "10.0.0.1:1"]);
-        assert_eq!(interleaved(found), addresses(&[six[0], "10.0.0.1:1", six[1], six[2]]));
+        assert_eq!(interleave_families(found), addresses(&[six[0], "10.0.0.1:1", six[1], six[2]]));
         let found = addresses(&["10.0.0.1:1", "10.0.0.2:1", six[0]]);
-        assert_eq!(interleaved(found), addresses(&["10.0.0.1:1", six[0], "10.0.0.2:1"]));
-        assert!(interleaved(Vec::new()).is_empty());
+        assert_eq!(interleave_families(found), addresses(&["10.0.0.1:1", six[0], "10.0.0.2:1"]));
+        assert!(interleave_families(Vec::new()).is_empty());
     }
 
     /// Returns an address that never answers a connection attempt while the other returned values are alive; `None` if
@@ -145,7 +145,7 @@ mod tests {
     async fn a_dead_address_does_not_stand_in_the_way_of_a_good_one() {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let good = listener.local_addr().unwrap();
-        let refused = deserted().await;
+        let refused = closed_address().await;
         let stream = connect_to_any(&[refused, good]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
         let held = silent().await;
@@ -161,14 +161,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_error_names_every_address() {
-        let (one, two) = (deserted().await, deserted().await);
+        let (one, two) = (closed_address().await, closed_address().await);
         let tried = [one, two];
         let error = connect_to_any(&tried).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         let text = error.to_string();
         assert!(text.contains(&one.to_string()) && text.contains(&two.to_string()), "{text}");
-        assert_eq!(named("agg:1", &tried), format!("agg:1 (tried {one}, {two})"));
-        assert_eq!(named("agg:1", &[]), "agg:1");
+        assert_eq!(describe_host("agg:1", &tried), format!("agg:1 (tried {one}, {two})"));
+        assert_eq!(describe_host("agg:1", &[]), "agg:1");
         let none = connect_to_any(&[]).await.unwrap_err();
         assert!(none.to_string().contains("no address"), "{none}");
     }

@@ -16,23 +16,23 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 /// Bytes per read while a write is blocked.
-const PIECE: usize = 4 * 1024;
+const READ_CHUNK_BYTES: usize = 4 * 1024;
 /// Maximum number of bytes buffered by those reads.
-const AHEAD: usize = 256 * 1024;
+const MAX_READ_AHEAD_BYTES: usize = 256 * 1024;
 
 /// Liveness state shared by all connections to one aggregator. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct Liveness(Arc<Learnt>);
+pub struct Liveness(Arc<LivenessState>);
 
 #[derive(Debug, Default)]
-struct Learnt {
+struct LivenessState {
     has_pulse: AtomicBool,
-    silent: Mutex<Option<Place>>,
+    silent: Mutex<Option<Destination>>,
 }
 
 /// The destination of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Destination {
     /// `host:port`.
     pub(crate) authority: String,
     /// The IP address, which is unknown when connecting through a proxy.
@@ -41,9 +41,9 @@ pub(crate) struct Place {
 
 /// Limits on silence, with and without a heartbeat.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct SilenceLimits {
     pub(crate) with_pulse: Duration,
-    pub(crate) without: Duration,
+    pub(crate) without_pulse: Duration,
 }
 
 impl Liveness {
@@ -52,47 +52,60 @@ impl Liveness {
     }
 
     /// Returns the destination that went silent, unless a connection has succeeded since.
-    pub(crate) fn silent(&self) -> Option<Place> {
+    pub(crate) fn silent(&self) -> Option<Destination> {
         self.0.silent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn set_silent(&self, place: Option<Place>) {
-        *self.0.silent.lock().unwrap_or_else(PoisonError::into_inner) = place;
+    pub(crate) fn set_silent(&self, destination: Option<Destination>) {
+        *self.0.silent.lock().unwrap_or_else(PoisonError::into_inner) = destination;
     }
 }
 
 /// A stream that fails once nothing has arrived for too long.
-pub(crate) struct Watched<S> {
+pub(crate) struct MonitoredStream<S> {
     stream: S,
-    place: Place,
+    destination: Destination,
     liveness: Liveness,
-    patience: Patience,
-    heard: Instant,
+    limits: SilenceLimits,
+    last_received: Instant,
     /// Reset only when it fires, so that reads do not touch the timer.
     alarm: Pin<Box<Sleep>>,
     /// Bytes that were read while a write was blocked.
-    ahead: Vec<u8>,
+    read_ahead: Vec<u8>,
 }
 
-impl<S: AsyncRead + Unpin> Watched<S> {
-    pub(crate) fn new(stream: S, place: Place, liveness: Liveness, patience: Patience) -> Self {
+impl<S: AsyncRead + Unpin> MonitoredStream<S> {
+    pub(crate) fn new(
+        stream: S,
+        destination: Destination,
+        liveness: Liveness,
+        limits: SilenceLimits,
+    ) -> Self {
         let alarm = Box::pin(tokio::time::sleep(Duration::ZERO));
-        Self { stream, place, liveness, patience, heard: Instant::now(), alarm, ahead: Vec::new() }
+        Self {
+            stream,
+            destination,
+            liveness,
+            limits,
+            last_received: Instant::now(),
+            alarm,
+            read_ahead: Vec::new(),
+        }
     }
 
     /// Ready once the silence has lasted too long.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
         loop {
             ready!(self.alarm.as_mut().poll(cx));
-            let Patience { with_pulse, without } = self.patience;
+            let SilenceLimits { with_pulse, without_pulse: without } = self.limits;
             let has_pulse = self.liveness.0.has_pulse.load(Ordering::Relaxed);
             let limit = if has_pulse { with_pulse } else { without };
-            let left = limit.saturating_sub(self.heard.elapsed());
+            let left = limit.saturating_sub(self.last_received.elapsed());
             if left.is_zero() {
-                let text = format!("{}: no sign of life for {limit:?}", self.place.authority);
-                if self.liveness.silent().as_ref() != Some(&self.place) {
+                let text = format!("{}: no sign of life for {limit:?}", self.destination.authority);
+                if self.liveness.silent().as_ref() != Some(&self.destination) {
                     tracing::warn!("{text}; the aggregator is frozen, or the connection is broken");
-                    self.liveness.set_silent(Some(self.place.clone()));
+                    self.liveness.set_silent(Some(self.destination.clone()));
                 }
                 return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, text));
             }
@@ -103,7 +116,7 @@ impl<S: AsyncRead + Unpin> Watched<S> {
 
     /// Monitors a blocked write. HTTP/2 may not read until the write completes, so this reads ahead to detect signs of
     /// life.
-    fn written(
+    fn monitor_write(
         &mut self,
         cx: &mut Context<'_>,
         written: Poll<io::Result<usize>>,
@@ -111,17 +124,17 @@ impl<S: AsyncRead + Unpin> Watched<S> {
         if written.is_ready() {
             return written;
         }
-        if self.heard.elapsed() >= self.patience.with_pulse / 4 {
-            let mut piece = [0; PIECE];
-            while self.ahead.len() < AHEAD {
+        if self.last_received.elapsed() >= self.limits.with_pulse / 4 {
+            let mut piece = [0; READ_CHUNK_BYTES];
+            while self.read_ahead.len() < MAX_READ_AHEAD_BYTES {
                 let mut buf = ReadBuf::new(&mut piece);
                 if Pin::new(&mut self.stream).poll_read(cx, &mut buf)?.is_pending()
                     || buf.filled().is_empty()
                 {
                     break;
                 }
-                self.ahead.extend_from_slice(buf.filled());
-                self.heard = Instant::now();
+                self.read_ahead.extend_from_slice(buf.filled());
+                self.last_received = Instant::now();
                 // Wake the pending reader.
                 cx.waker().wake_by_ref();
             }
@@ -130,34 +143,34 @@ impl<S: AsyncRead + Unpin> Watched<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for MonitoredStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.ahead.is_empty() {
-            let length = self.ahead.len().min(buf.remaining());
-            buf.put_slice(self.ahead.drain(..length).as_slice());
+        if !self.read_ahead.is_empty() {
+            let length = self.read_ahead.len().min(buf.remaining());
+            buf.put_slice(self.read_ahead.drain(..length).as_slice());
             return Poll::Ready(Ok(()));
         }
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);
         if read.is_pending() {
             return self.poll_silence(cx).map(Err);
         }
-        self.heard = Instant::now();
+        self.last_received = Instant::now();
         read
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for MonitoredStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.written(cx, written)
+        self.monitor_write(cx, written)
     }
 
     fn poll_write_vectored(
@@ -166,7 +179,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Watched<S> {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
-        self.written(cx, written)
+        self.monitor_write(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -191,11 +204,11 @@ mod tests {
     const LIMIT: Duration = Duration::from_millis(400);
 
     /// Returns both ends of an in-memory stream with a 16-byte buffer.
-    fn line(liveness: &Liveness) -> (Watched<DuplexStream>, DuplexStream) {
+    fn line(liveness: &Liveness) -> (MonitoredStream<DuplexStream>, DuplexStream) {
         let (ours, theirs) = duplex(16);
-        let place = Place { authority: "a:1".into(), peer: None };
-        let patience = Patience { with_pulse: LIMIT, without: Duration::from_secs(3600) };
-        (Watched::new(ours, place, liveness.clone(), patience), theirs)
+        let destination = Destination { authority: "a:1".into(), peer: None };
+        let limits = SilenceLimits { with_pulse: LIMIT, without_pulse: Duration::from_secs(3600) };
+        (MonitoredStream::new(ours, destination, liveness.clone(), limits), theirs)
     }
 
     #[tokio::test]

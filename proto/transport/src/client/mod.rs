@@ -80,7 +80,7 @@ impl ClientOptions {
     ///
     /// # Errors
     /// [`ProxyError`] if the proxy's address cannot be used.
-    pub fn towards(endpoint: &str, proxy: Option<&str>) -> Result<Self, ProxyError> {
+    pub fn for_endpoint(endpoint: &str, proxy: Option<&str>) -> Result<Self, ProxyError> {
         let proxy = Proxy::choose(proxy, endpoint, |name| std::env::var(name).ok())?;
         Ok(Self { proxy, ..Self::default() })
     }
@@ -96,7 +96,7 @@ pub async fn connect(
     credentials: &NodeCredentials,
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
-    let config = tls::node(credentials, &options.trust_domain)?;
+    let config = tls::node_config(credentials, &options.trust_domain)?;
     let not_after = credentials.not_after()?;
     open(endpoint, config, Some(not_after), options).await
 }
@@ -111,7 +111,7 @@ pub async fn connect_for_enrolment(
     ca: Fingerprint,
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
-    let config = tls::enrolling_node(ca, &options.trust_domain)?;
+    let config = tls::enrolment_config(ca, &options.trust_domain)?;
     open(endpoint, config, None, options).await
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn connect_for_enrolment_with(
     own: (&str, &str),
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
-    let config = tls::client(Roots::Pinned(ca), Some(own), &options.trust_domain)?;
+    let config = tls::client_config(Roots::Pinned(ca), Some(own), &options.trust_domain)?;
     open(endpoint, config, Some(crate::pki::credentials::not_after(own.0)?), options).await
 }
 
@@ -156,7 +156,7 @@ async fn open(
         }))
         .await
         .map_err(|error| {
-            TransportError::behind(&error).unwrap_or_else(|| TransportError::Rpc {
+            TransportError::find_in_chain(&error).unwrap_or_else(|| TransportError::Rpc {
                 endpoint: authority,
                 problem: error.to_string(),
             })

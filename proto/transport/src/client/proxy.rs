@@ -23,7 +23,7 @@ use crate::client::address;
 use crate::client::dial;
 
 /// Maximum size of the proxy's response header.
-const ANSWER_BYTES: usize = 8 * 1024;
+const MAX_RESPONSE_BYTES: usize = 8 * 1024;
 
 /// An HTTP proxy's address, with optional credentials.
 #[derive(Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Proxy {
             let host = uri.as_ref().and_then(Uri::host).unwrap_or_default();
             variables.no_proxy().exempts(host, uri.as_ref().and_then(Uri::port_u16))
         };
-        if address::each(endpoint).all(is_exempt) {
+        if address::split_endpoint(endpoint).all(is_exempt) {
             return Ok(None);
         }
         let address = variables.proxy(Scheme::Https)?;
@@ -68,14 +68,15 @@ impl Proxy {
 
     fn new(address: ProxyAddress, no_proxy: NoProxy) -> Result<Self, ProxyError> {
         if address.uses_tls {
-            let problem = "only http:// proxies are supported (the tunnel is encrypted with TLS anyway)";
+            let problem =
+                "only http:// proxies are supported (the tunnel is encrypted with TLS anyway)";
             return Err(address.unusable(problem));
         }
         Ok(Self { address, no_proxy })
     }
 
     /// Returns whether connections to this address use the proxy.
-    pub(crate) fn leads_to(&self, host: &str, port: u16) -> bool {
+    pub(crate) fn applies_to(&self, host: &str, port: u16) -> bool {
         !self.no_proxy.exempts(host, Some(port))
     }
 
@@ -98,14 +99,16 @@ impl Proxy {
         }
         request.push_str("\r\n");
         stream.write_all(request.as_bytes()).await?;
-        let answer = answer(&mut stream).await?;
-        match status(&answer) {
+        let answer = read_response(&mut stream).await?;
+        match parse_status(&answer) {
             Some(code) if (200..300).contains(&code) => Ok(stream),
-            Some(407) if !others(&answer).is_empty() => Err(io::Error::other(format!(
-                "it accepts only {} authentication (407), and this program supports only a user and a password \
+            Some(407) if !unsupported_auth_schemes(&answer).is_empty() => {
+                Err(io::Error::other(format!(
+                    "it accepts only {} authentication (407), and this program supports only a user and a password \
                  (Basic). Enable Basic on the proxy, or exempt this address",
-                others(&answer).join(" or ")
-            ))),
+                    unsupported_auth_schemes(&answer).join(" or ")
+                )))
+            }
             Some(407) if self.address.credentials.is_none() => {
                 Err(io::Error::other("it requires a user and a password (407)"))
             }
@@ -129,10 +132,10 @@ impl fmt::Debug for Proxy {
 }
 
 /// Reads up to the empty line and not a byte further: what follows belongs to TLS.
-async fn answer(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+async fn read_response(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut answer = Vec::new();
     while !answer.ends_with(b"\r\n\r\n") {
-        if answer.len() >= ANSWER_BYTES {
+        if answer.len() >= MAX_RESPONSE_BYTES {
             return Err(io::Error::other("its response header is too long"));
         }
         answer.push(stream.read_u8().await?);
@@ -140,7 +143,7 @@ async fn answer(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-fn status(answer: &[u8]) -> Option<u16> {
+fn parse_status(answer: &[u8]) -> Option<u16> {
     let line = answer.split(|b| *b == b'\r').next()?;
     let mut words = std::str::from_utf8(line).ok()?.split(' ');
     words.next().filter(|version| version.starts_with("HTTP/1."))?;
@@ -148,16 +151,20 @@ fn status(answer: &[u8]) -> Option<u16> {
 }
 
 /// Returns the authentication schemes that the proxy offers, or an empty list if Basic is among them.
-fn others(answer: &[u8]) -> Vec<String> {
+fn unsupported_auth_schemes(answer: &[u8]) -> Vec<String> {
     let answer = String::from_utf8_lossy(answer);
     let headers = answer.lines().filter_map(|line| line.split_once(':'));
     let offers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("proxy-authenticate"));
     // A comma is followed by another scheme, or by a parameter of the same scheme.
-    let words = offers.flat_map(|(_, ways)| ways.split(','));
-    let words = words.filter_map(|way| way.split_whitespace().next());
+    let words = offers.flat_map(|(_, schemes)| schemes.split(','));
+    let words = words.filter_map(|scheme| scheme.split_whitespace().next());
     let is_name = |word: &&str| word.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    let ways: Vec<String> = words.filter(is_name).map(str::to_owned).collect();
-    if ways.iter().any(|way| way.eq_ignore_ascii_case("basic")) { Vec::new() } else { ways }
+    let schemes: Vec<String> = words.filter(is_name).map(str::to_owned).collect();
+    if schemes.iter().any(|scheme| scheme.eq_ignore_ascii_case("basic")) {
+        Vec::new()
+    } else {
+        schemes
+    }
 }
 
 #[cfg(test)]
@@ -208,7 +215,7 @@ mod tests {
             Proxy::choose(None, "https://near:7443, https://far:7443", look).unwrap()
         };
         let proxy = choose("near").unwrap();
-        assert!(proxy.leads_to("far", 7443) && !proxy.leads_to("near", 7443));
+        assert!(proxy.applies_to("far", 7443) && !proxy.applies_to("near", 7443));
         assert_eq!(choose("near,far"), None);
     }
 
@@ -226,20 +233,20 @@ mod tests {
 
     #[test]
     fn ways_in_that_this_program_has_not_are_named() {
-        let answer = |ways: &str| format!("HTTP/1.1 407 No\r\n{ways}\r\n\r\n").into_bytes();
+        let answer = |schemes: &str| format!("HTTP/1.1 407 No\r\n{schemes}\r\n\r\n").into_bytes();
         let both = "Proxy-Authenticate: Negotiate\r\nproxy-authenticate: NTLM TlRMTVNT==";
-        assert_eq!(others(&answer(both)), ["Negotiate", "NTLM"]);
+        assert_eq!(unsupported_auth_schemes(&answer(both)), ["Negotiate", "NTLM"]);
         let digest = "Proxy-Authenticate: Digest realm=\"a\", nonce=\"b\"";
-        assert_eq!(others(&answer(digest)), ["Digest"]);
+        assert_eq!(unsupported_auth_schemes(&answer(digest)), ["Digest"]);
         for known in ["Proxy-Authenticate: NTLM, Basic realm=\"a\"", "Via: Negotiate", ""] {
-            assert!(others(&answer(known)).is_empty(), "{known}");
+            assert!(unsupported_auth_schemes(&answer(known)).is_empty(), "{known}");
         }
     }
 
     #[test]
     fn answers() {
-        assert_eq!(status(b"HTTP/1.1 200 Connection established\r\n\r\n"), Some(200));
-        assert_eq!(status(b"HTTP/1.0 407 Proxy Authentication Required\r\n\r\n"), Some(407));
-        assert_eq!(status(b"SSH-2.0-x\r\n\r\n"), None);
+        assert_eq!(parse_status(b"HTTP/1.1 200 Connection established\r\n\r\n"), Some(200));
+        assert_eq!(parse_status(b"HTTP/1.0 407 Proxy Authentication Required\r\n\r\n"), Some(407));
+        assert_eq!(parse_status(b"SSH-2.0-x\r\n\r\n"), None);
     }
 }

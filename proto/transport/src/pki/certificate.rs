@@ -38,7 +38,7 @@ pub enum CertificateFault {
 
 impl Fingerprint {
     /// The fingerprint of a certificate's DER bytes.
-    pub fn of(der: &[u8]) -> Self {
+    pub fn from_der(der: &[u8]) -> Self {
         let mut out = [0; 32];
         out.copy_from_slice(digest::digest(&digest::SHA256, der).as_ref());
         Self(out)
@@ -110,7 +110,7 @@ pub fn public_key(der: &[u8]) -> Result<Vec<u8>, CertificateFault> {
 /// # Errors
 /// [`CertificateFault::Der`].
 pub fn key_fingerprint(der: &[u8]) -> Result<Fingerprint, CertificateFault> {
-    Ok(Fingerprint::of(parse(der)?.public_key().raw))
+    Ok(Fingerprint::from_der(parse(der)?.public_key().raw))
 }
 
 /// The serial number, lower-case hexadecimal, at most the 20 octets that RFC 5280 allows.
@@ -131,7 +131,7 @@ pub fn utc(time: SystemTime) -> String {
             i64::try_from(before.duration().as_secs()).unwrap_or(i64::MAX).saturating_neg()
         }
     };
-    tributary_value::calendar::utc(seconds)
+    tributary_value::calendar::format_utc(seconds)
 }
 
 /// Parses an X.509 certificate, rejecting trailing bytes.
@@ -158,7 +158,7 @@ mod tests {
     fn fingerprints_read_back() {
         // SHA-256("abc"), FIPS 180-4 example.
         let known = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
-        let fingerprint = Fingerprint::of(b"abc");
+        let fingerprint = Fingerprint::from_der(b"abc");
         assert_eq!(fingerprint.to_string(), known);
         assert_eq!(known.parse(), Ok(fingerprint));
         assert_eq!("ba78".parse::<Fingerprint>(), Err(CertificateFault::Fingerprint));

@@ -97,7 +97,7 @@ impl NodeCredentials {
     /// # Errors
     /// [`CredentialsError::Certificate`] or [`CredentialsError::Identity`].
     pub fn member(&self, trust_domain: &TrustDomain) -> Result<Member, CredentialsError> {
-        Ok(identity::member_of(&leaf(&self.chain_pem)?, trust_domain)?)
+        Ok(identity::member_from_certificate(&leaf(&self.chain_pem)?, trust_domain)?)
     }
 
     /// Serial number, key and validity of the certificate.
@@ -105,7 +105,7 @@ impl NodeCredentials {
     /// # Errors
     /// [`CredentialsError::Certificate`].
     pub fn certificate(&self) -> Result<PeerCertificate, CredentialsError> {
-        PeerCertificate::read(&leaf(&self.chain_pem)?, false).map_err(in_chain)
+        PeerCertificate::read(&leaf(&self.chain_pem)?, false).map_err(chain_file_error)
     }
 
     /// Fingerprints of the authorities that are trusted.
@@ -124,7 +124,7 @@ impl NodeCredentials {
         not_after(&self.chain_pem)
     }
 
-    /// When to renew the certificate: see [`due`].
+    /// When to renew the certificate: see [`renewal_time`].
     ///
     /// # Errors
     /// [`CredentialsError::Certificate`].
@@ -166,7 +166,7 @@ impl ServerCredentials {
         not_after(&self.chain_pem)
     }
 
-    /// When to renew the certificate: see [`due`].
+    /// When to renew the certificate: see [`renewal_time`].
     ///
     /// # Errors
     /// [`CredentialsError::Certificate`].
@@ -206,15 +206,15 @@ pub fn private_key(pem: &str) -> Result<PrivateKeyDer<'static>, CredentialsError
 }
 
 pub(crate) fn leaf(chain_pem: &str) -> Result<CertificateDer<'static>, CredentialsError> {
-    certificate::leaf_from_pem(chain_pem).map_err(in_chain)
+    certificate::leaf_from_pem(chain_pem).map_err(chain_file_error)
 }
 
 pub(crate) fn not_after(chain_pem: &str) -> Result<SystemTime, CredentialsError> {
-    Ok(certificate::validity(&leaf(chain_pem)?).map_err(in_chain)?.not_after)
+    Ok(certificate::validity(&leaf(chain_pem)?).map_err(chain_file_error)?.not_after)
 }
 
 fn renewal_due(chain_pem: &str) -> Result<SystemTime, CredentialsError> {
-    due(&leaf(chain_pem)?).map_err(in_chain)
+    renewal_time(&leaf(chain_pem)?).map_err(chain_file_error)
 }
 
 /// Returns when a certificate from the built-in CA should be renewed: after two thirds of its lifetime, minus a jitter
@@ -223,11 +223,11 @@ fn renewal_due(chain_pem: &str) -> Result<SystemTime, CredentialsError> {
 ///
 /// # Errors
 /// [`CertificateFault::Der`].
-pub fn due(der: &[u8]) -> Result<SystemTime, CertificateFault> {
+pub fn renewal_time(der: &[u8]) -> Result<SystemTime, CertificateFault> {
     let validity = certificate::validity(der)?;
     let issued = validity.not_before.checked_add(BACKDATE).unwrap_or(validity.not_before);
     let lifetime = validity.not_after.duration_since(issued).unwrap_or_default();
-    let jitter = f64::from(Fingerprint::of(der).0[0]) / 256.0 / 12.0;
+    let jitter = f64::from(Fingerprint::from_der(der).0[0]) / 256.0 / 12.0;
     Ok(issued + lifetime.mul_f64(2.0 / 3.0 - jitter))
 }
 
@@ -236,10 +236,10 @@ pub fn due(der: &[u8]) -> Result<SystemTime, CertificateFault> {
 /// # Errors
 /// [`CredentialsError::Certificate`].
 pub fn authority_fingerprints(ca_pem: &str) -> Result<Vec<Fingerprint>, CredentialsError> {
-    Ok(authorities(ca_pem)?.iter().map(|der| Fingerprint::of(der)).collect())
+    Ok(authorities(ca_pem)?.iter().map(|der| Fingerprint::from_der(der)).collect())
 }
 
-fn in_chain(fault: CertificateFault) -> CredentialsError {
+fn chain_file_error(fault: CertificateFault) -> CredentialsError {
     CredentialsError::Certificate { file: CHAIN, fault }
 }
 
@@ -303,8 +303,8 @@ mod tests {
             let north = "north".parse().unwrap();
             let pem = ca.issue_member(&request, &north, day * 30, now).unwrap();
             let der = certificate::leaf_from_pem(&pem).unwrap();
-            let at = due(&der).unwrap();
-            assert_eq!(due(&der).unwrap(), at);
+            let at = renewal_time(&der).unwrap();
+            assert_eq!(renewal_time(&der).unwrap(), at);
             let after = at.duration_since(now).unwrap();
             assert!((day * 35 / 2..=day * 20).contains(&after), "{after:?}");
             seen.insert(at);

@@ -2,7 +2,7 @@
 //!
 //! A certificate of the federation names its holder by exactly one URI (SPIFFE): an agency by
 //! `spiffe://<trust domain>/agency/<name>`, a person by `spiffe://<trust domain>/role/<role>/<name>`,
-//! the aggregator by `spiffe://<trust domain>/aggregator`. [`member_of`] is the only place that turns
+//! the aggregator by `spiffe://<trust domain>/aggregator`. [`member_from_certificate`] is the only place that turns
 //! such a certificate into a member; it assumes that the chain has been verified. A certificate of an
 //! agency's own authority carries a name of that agency's choice, which is compared by
 //! [`ForeignName::check`].
@@ -110,11 +110,14 @@ impl fmt::Display for TrustDomain {
 ///
 /// # Errors
 /// [`IdentityError::Unreadable`], [`IdentityError::UriCount`] or [`IdentityError::NotAMember`].
-pub fn member_of(der: &[u8], trust_domain: &TrustDomain) -> Result<Member, IdentityError> {
+pub fn member_from_certificate(
+    der: &[u8],
+    trust_domain: &TrustDomain,
+) -> Result<Member, IdentityError> {
     let uri = only_uri(der)?;
     uri.strip_prefix("spiffe://")
         .and_then(|rest| rest.strip_prefix(trust_domain.0.as_str()))
-        .and_then(member_of_path)
+        .and_then(member_from_path)
         .ok_or_else(|| IdentityError::NotAMember {
             uri: Text::clipped(&uri).into_string(),
             trust_domain: trust_domain.0.clone(),
@@ -122,7 +125,7 @@ pub fn member_of(der: &[u8], trust_domain: &TrustDomain) -> Result<Member, Ident
 }
 
 /// `/agency/<name>` or `/role/<role>/<name>`.
-fn member_of_path(path: &str) -> Option<Member> {
+fn member_from_path(path: &str) -> Option<Member> {
     if let Some(name) = path.strip_prefix("/agency/") {
         return AgencyName::new(name).ok().map(Member::Agency);
     }
@@ -236,13 +239,16 @@ mod tests {
     fn one_uri_of_the_right_form_names_the_agency() {
         let domain = TrustDomain::new("health.example").unwrap();
         let good = certificate(&["spiffe://health.example/agency/north-3"]);
-        assert_eq!(member_of(&good, &domain).unwrap().agency().unwrap().as_str(), "north-3");
+        assert_eq!(
+            member_from_certificate(&good, &domain).unwrap().agency().unwrap().as_str(),
+            "north-3"
+        );
         assert!(matches!(
             check_aggregator(&good, &domain),
             Err(IdentityError::NotTheAggregator { .. })
         ));
         assert!(matches!(
-            member_of(&good, &TrustDomain::default()),
+            member_from_certificate(&good, &TrustDomain::default()),
             Err(IdentityError::NotAMember { .. })
         ));
     }
@@ -253,7 +259,7 @@ mod tests {
         for (uris, found) in
             [(&[][..], 0), (&["spiffe://tributary/agency/a", "spiffe://tributary/agency/b"], 2)]
         {
-            let error = member_of(&certificate(uris), &domain).unwrap_err();
+            let error = member_from_certificate(&certificate(uris), &domain).unwrap_err();
             assert_eq!(error, IdentityError::UriCount { found });
         }
         for uri in [
@@ -268,13 +274,13 @@ mod tests {
         ] {
             assert!(
                 matches!(
-                    member_of(&certificate(&[uri]), &domain),
+                    member_from_certificate(&certificate(&[uri]), &domain),
                     Err(IdentityError::NotAMember { .. })
                 ),
                 "{uri}"
             );
         }
-        assert_eq!(member_of(b"junk", &domain), Err(IdentityError::Unreadable));
+        assert_eq!(member_from_certificate(b"junk", &domain), Err(IdentityError::Unreadable));
     }
 
     #[test]
@@ -282,7 +288,7 @@ mod tests {
         let domain = TrustDomain::default();
         let ada = certificate(&["spiffe://tributary/role/researcher/ada"]);
         let member: Member = "researcher/ada".parse().unwrap();
-        assert_eq!(member_of(&ada, &domain).unwrap(), member);
+        assert_eq!(member_from_certificate(&ada, &domain).unwrap(), member);
         assert_eq!(domain.member_uri(&member), "spiffe://tributary/role/researcher/ada");
         assert!(member.agency().is_none());
         for uri in [
@@ -294,7 +300,7 @@ mod tests {
             "spiffe://tributary/role//ada",
             "spiffe://elsewhere/role/researcher/ada",
         ] {
-            let error = member_of(&certificate(&[uri]), &domain).unwrap_err();
+            let error = member_from_certificate(&certificate(&[uri]), &domain).unwrap_err();
             assert!(matches!(error, IdentityError::NotAMember { .. }), "{uri}");
         }
     }

@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use tributary_wire::Member;
 
 use crate::pki::credentials::{CredentialsError, authorities};
-use crate::pki::foreign::{Foreign, ForeignAuthority, webpki};
+use crate::pki::foreign::{ForeignAuthority, ForeignVerifier, webpki};
 use crate::pki::identity::{self, TrustDomain};
 use crate::pki::revocation::{PeerCertificate, RevocationList};
 
@@ -35,7 +35,7 @@ impl From<&str> for ClientAuthorities {
 #[derive(Debug)]
 pub(crate) struct MemberVerifier {
     own: Arc<dyn ClientCertVerifier>,
-    foreign: Vec<Foreign>,
+    foreign: Vec<ForeignVerifier>,
     hints: Vec<DistinguishedName>,
     trust_domain: TrustDomain,
     revocations: RevocationList,
@@ -49,7 +49,8 @@ impl MemberVerifier {
     ) -> Result<Self, CredentialsError> {
         let own = webpki(authorities(&clients.own_pem)?, Vec::new());
         let own = own.map_err(CredentialsError::Mismatch)?;
-        let foreign: Vec<Foreign> = clients.foreign.iter().filter_map(Foreign::new).collect();
+        let foreign: Vec<ForeignVerifier> =
+            clients.foreign.iter().filter_map(ForeignVerifier::new).collect();
         let mut hints = own.root_hint_subjects().to_vec();
         hints.extend(foreign.iter().flat_map(|f| f.hints().iter().cloned()));
         Ok(Self { own, foreign, hints, trust_domain, revocations })
@@ -64,16 +65,17 @@ impl MemberVerifier {
     ) -> Result<(Member, PeerCertificate), Error> {
         let unreadable = |_| Error::InvalidCertificate(CertificateError::BadEncoding);
         // Each error maps to a TLS alert, from which the node learns the cause.
-        let nobody = |error: identity::IdentityError| {
+        let reject_identity = |error: identity::IdentityError| {
             tracing::warn!(%error, "refused a certificate of a trusted authority");
             Error::from(CertificateError::ApplicationVerificationFailure)
         };
         let mut problem = match self.own.verify_client_cert(leaf, intermediates, now) {
             Ok(_) => {
-                let member = identity::member_of(leaf, &self.trust_domain).map_err(nobody)?;
+                let member = identity::member_from_certificate(leaf, &self.trust_domain)
+                    .map_err(reject_identity)?;
                 return Ok((member, PeerCertificate::read(leaf, false).map_err(unreadable)?));
             }
-            Err(error) if is_unknown(&error) => error,
+            Err(error) if is_unknown_issuer(&error) => error,
             Err(error) => return Err(error),
         };
         // Agencies may share a CA, so the name in the certificate identifies the agency.
@@ -84,7 +86,7 @@ impl MemberVerifier {
                     let member = Member::Agency(foreign.agency.clone());
                     return Ok((member, PeerCertificate::read(leaf, true).map_err(unreadable)?));
                 }
-                (Err(error), _) if is_unknown(&error) => {}
+                (Err(error), _) if is_unknown_issuer(&error) => {}
                 // The agency's own entry is decisive: no other entry may admit a certificate that it rejects.
                 (Err(error), Ok(())) => {
                     let (agency, reason) = (&foreign.agency, foreign.reason(&error));
@@ -95,12 +97,12 @@ impl MemberVerifier {
                 (Err(error), Err(_)) => problem = error,
             }
         }
-        Err(unnamed.map_or(problem, nobody))
+        Err(unnamed.map_or(problem, reject_identity))
     }
 }
 
 /// Whether a chain simply does not come from this authority.
-fn is_unknown(error: &Error) -> bool {
+fn is_unknown_issuer(error: &Error) -> bool {
     matches!(
         error,
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)

@@ -15,7 +15,7 @@ use crate::pki::credentials::{
     CredentialsError, NodeCredentials, ServerCredentials, authorities, chain, private_key,
 };
 use crate::pki::identity::TrustDomain;
-use crate::pki::verify::{AggregatorVerifier, Roots, store};
+use crate::pki::verify::{AggregatorVerifier, Roots, root_store};
 
 /// gRPC speaks HTTP/2 and nothing else.
 const ALPN: &[u8] = b"h2";
@@ -43,12 +43,17 @@ pub fn provider() -> Arc<CryptoProvider> {
 ///
 /// # Errors
 /// [`CredentialsError`] if they cannot be used.
-pub fn node(
+pub fn node_config(
     credentials: &NodeCredentials,
     trust_domain: &TrustDomain,
 ) -> Result<ClientConfig, CredentialsError> {
-    let roots = store(authorities(&credentials.ca_pem)?).map_err(CredentialsError::Mismatch)?;
-    client(Roots::Known(roots), Some((&credentials.chain_pem, &credentials.key_pem)), trust_domain)
+    let roots =
+        root_store(authorities(&credentials.ca_pem)?).map_err(CredentialsError::Mismatch)?;
+    client_config(
+        Roots::Known(roots),
+        Some((&credentials.chain_pem, &credentials.key_pem)),
+        trust_domain,
+    )
 }
 
 impl NodeCredentials {
@@ -57,7 +62,7 @@ impl NodeCredentials {
     /// # Errors
     /// If they are unreadable or do not match.
     pub fn check(&self, trust_domain: &TrustDomain) -> Result<(), CredentialsError> {
-        node(self, trust_domain).map(drop)
+        node_config(self, trust_domain).map(drop)
     }
 }
 
@@ -65,15 +70,15 @@ impl NodeCredentials {
 ///
 /// # Errors
 /// [`CredentialsError`] if the provider cannot do TLS 1.3.
-pub fn enrolling_node(
+pub fn enrolment_config(
     ca: Fingerprint,
     trust_domain: &TrustDomain,
 ) -> Result<ClientConfig, CredentialsError> {
-    client(Roots::Pinned(ca), None, trust_domain)
+    client_config(Roots::Pinned(ca), None, trust_domain)
 }
 
 /// Builds a client's TLS configuration, optionally with a certificate (chain and key, PEM).
-pub(crate) fn client(
+pub(crate) fn client_config(
     roots: Roots,
     own: Option<(&str, &str)>,
     trust_domain: &TrustDomain,
@@ -101,7 +106,7 @@ pub(crate) fn client(
 ///
 /// # Errors
 /// [`CredentialsError`] if the credentials cannot be used.
-pub(crate) fn aggregator(
+pub(crate) fn aggregator_config(
     credentials: &ServerCredentials,
     members: Arc<dyn ClientCertVerifier>,
 ) -> Result<ServerConfig, CredentialsError> {

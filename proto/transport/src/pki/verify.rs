@@ -51,16 +51,18 @@ impl ServerCertVerifier for AggregatorVerifier {
         let roots = match &self.roots {
             Roots::Known(roots) => roots.clone(),
             Roots::Pinned(ca) => {
-                let root = intermediates.iter().find(|der| Fingerprint::of(der) == *ca);
-                let root = root.ok_or_else(|| other(Pinned { expected: *ca }))?;
-                store(vec![root.clone().into_owned()]).map_err(Error::General)?
+                let root = intermediates.iter().find(|der| Fingerprint::from_der(der) == *ca);
+                let root =
+                    root.ok_or_else(|| custom_certificate_error(Pinned { expected: *ca }))?;
+                root_store(vec![root.clone().into_owned()]).map_err(Error::General)?
             }
         };
         let verified = WebPkiServerVerifier::builder_with_provider(roots, self.provider.clone())
             .build()
             .map_err(|error| Error::General(error.to_string()))?
             .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)?;
-        identity::check_aggregator(end_entity, &self.trust_domain).map_err(other)?;
+        identity::check_aggregator(end_entity, &self.trust_domain)
+            .map_err(custom_certificate_error)?;
         Ok(verified)
     }
 
@@ -89,7 +91,9 @@ impl ServerCertVerifier for AggregatorVerifier {
     }
 }
 
-pub(crate) fn store(roots: Vec<CertificateDer<'static>>) -> Result<Arc<RootCertStore>, String> {
+pub(crate) fn root_store(
+    roots: Vec<CertificateDer<'static>>,
+) -> Result<Arc<RootCertStore>, String> {
     let mut store = RootCertStore::empty();
     for root in roots {
         store.add(root).map_err(|e| e.to_string())?;
@@ -97,6 +101,6 @@ pub(crate) fn store(roots: Vec<CertificateDer<'static>>) -> Result<Arc<RootCertS
     Ok(Arc::new(store))
 }
 
-fn other(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+fn custom_certificate_error(error: impl std::error::Error + Send + Sync + 'static) -> Error {
     CertificateError::Other(OtherError(Arc::new(error))).into()
 }

@@ -26,7 +26,7 @@ use crate::peer::{PeerIdentity, PeerInfo};
 use crate::pki::revocation::{PeerCertificate, RevocationList};
 use crate::server::log_throttle::LogThrottle;
 use crate::server::slots::{ConnectionSlot, ConnectionSlots};
-use crate::server::{Current, ServerOptions, ServerTls};
+use crate::server::{ServerOptions, ServerTls, TlsSnapshot};
 use crate::socket;
 
 /// How long to wait when the operating system has no more file handles for us.
@@ -36,14 +36,14 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct PeerStream {
     tls: TlsStream<TcpStream>,
     info: PeerInfo,
-    end: Pin<Box<dyn Future<Output = End> + Send>>,
-    ended: Option<End>,
+    end: Pin<Box<dyn Future<Output = CloseReason> + Send>>,
+    ended: Option<CloseReason>,
     _place: (OwnedSemaphorePermit, Option<ConnectionSlot<Member>>),
 }
 
 /// Why the server ended a connection.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum End {
+pub(crate) enum CloseReason {
     Revoked,
     CertificateEnded,
     AuthorityGone,
@@ -66,7 +66,7 @@ pub(crate) fn incoming(
         slots: ConnectionSlots::default(),
         addresses: ConnectionSlots::default(),
         log_throttle: LogThrottle::new(20, Duration::from_secs(10)),
-        strangers: Arc::new(Semaphore::new(options.max_anonymous_connections)),
+        anonymous: Arc::new(Semaphore::new(options.max_anonymous_connections)),
         options,
         stop,
         sender,
@@ -82,7 +82,7 @@ struct Acceptor {
     slots: ConnectionSlots<Member>,
     addresses: ConnectionSlots<IpAddr>,
     log_throttle: LogThrottle,
-    strangers: Arc<Semaphore>,
+    anonymous: Arc<Semaphore>,
     options: ServerOptions,
     stop: watch::Receiver<bool>,
     sender: mpsc::Sender<io::Result<PeerStream>>,
@@ -97,9 +97,9 @@ impl Acceptor {
             };
             let Some((stream, remote, permit)) = accepted else { continue };
             // One address must not occupy every handshake slot with idle connections.
-            let most = self.options.max_handshakes_per_address;
-            let Some(address) = self.addresses.take(&remote.ip(), most) else {
-                self.log_refusal(remote, &format!("{most} handshakes from this address already"));
+            let limit = self.options.max_handshakes_per_address;
+            let Some(address) = self.addresses.try_acquire(&remote.ip(), limit) else {
+                self.log_refusal(remote, &format!("{limit} handshakes from this address already"));
                 continue;
             };
             let acceptor = self.clone();
@@ -115,7 +115,7 @@ impl Acceptor {
     }
 
     fn log_refusal(&self, remote: SocketAddr, problem: &str) {
-        match self.log_throttle.next(Instant::now()) {
+        match self.log_throttle.admit_line(Instant::now()) {
             None => {}
             Some(0) => tracing::warn!(%remote, problem, "connection refused"),
             Some(unsaid) => {
@@ -171,12 +171,12 @@ impl Acceptor {
             }
         };
         let (places, slot) = match &identity {
-            PeerIdentity::Anonymous => (&self.strangers, None),
+            PeerIdentity::Anonymous => (&self.anonymous, None),
             PeerIdentity::Member(member) => {
-                let most = self.options.max_connections_per_member;
-                let slot = self.slots.take(member, most);
+                let limit = self.options.max_connections_per_member;
+                let slot = self.slots.try_acquire(member, limit);
                 let slot =
-                    slot.ok_or_else(|| format!("{member} has {most} connections already"))?;
+                    slot.ok_or_else(|| format!("{member} has {limit} connections already"))?;
                 (&self.members, Some(slot))
             }
         };
@@ -193,12 +193,12 @@ impl Acceptor {
 struct PresentedIdentity {
     info: PeerInfo,
     chain: Vec<CertificateDer<'static>>,
-    settings: watch::Receiver<Arc<Current>>,
+    settings: watch::Receiver<Arc<TlsSnapshot>>,
 }
 
 impl PresentedIdentity {
     /// Waits until the settings no longer accept the chain as the same member's.
-    async fn until_foreign(mut self) {
+    async fn until_untrusted(mut self) {
         loop {
             if self.settings.changed().await.is_err() {
                 // The sender was dropped, so the settings can no longer change.
@@ -221,28 +221,28 @@ async fn end(
     presented: PresentedIdentity,
     options: ServerOptions,
     mut stop: watch::Receiver<bool>,
-) -> End {
+) -> CloseReason {
     let PeerInfo { identity, certificate, revocations, .. } = presented.info.clone();
     let own = async {
         match (&identity, &certificate) {
             (PeerIdentity::Member(member), Some(certificate)) => tokio::select! {
-                () = revocations.clone().until_refused(member, certificate) => End::Revoked,
+                () = revocations.clone().until_refused(member, certificate) => CloseReason::Revoked,
                 () = reenrolment_timeout(&revocations, member, certificate, options.anonymous_lifetime) => {
-                    End::AnonymousTooLong
+                    CloseReason::AnonymousTooLong
                 }
-                () = until(certificate.not_after) => End::CertificateEnded,
-                () = presented.until_foreign() => End::AuthorityGone,
+                () = sleep_until_wall_clock(certificate.not_after) => CloseReason::CertificateEnded,
+                () = presented.until_untrusted() => CloseReason::AuthorityGone,
             },
             _ => {
                 tokio::time::sleep(options.anonymous_lifetime).await;
-                End::AnonymousTooLong
+                CloseReason::AnonymousTooLong
             }
         }
     };
     tokio::select! {
         end = own => end,
         // An error means that the server is gone.
-        _ = stop.wait_for(|stop| *stop) => End::Stopping,
+        _ = stop.wait_for(|stop| *stop) => CloseReason::Stopping,
     }
 }
 
@@ -260,7 +260,7 @@ async fn reenrolment_timeout(
 }
 
 /// Sleeps in short steps until the wall clock has passed `time`, which may jump.
-async fn until(time: SystemTime) {
+async fn sleep_until_wall_clock(time: SystemTime) {
     while let Ok(left) = time.duration_since(SystemTime::now()) {
         if left.is_zero() {
             return;

@@ -20,16 +20,16 @@ impl LogThrottle {
 
     /// Returns `None` if the line must be suppressed. Otherwise returns the number of lines suppressed in the previous
     /// window, which is reported once.
-    pub fn next(&self, now: Instant) -> Option<u64> {
+    pub fn admit_line(&self, now: Instant) -> Option<u64> {
         let mut counted = self.counted.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, count) = counted.get_or_insert((now, 0));
-        let mut unsaid = 0;
+        let mut suppressed = 0;
         if now.saturating_duration_since(*since) >= self.window {
-            unsaid = count.saturating_sub(self.lines);
+            suppressed = count.saturating_sub(self.lines);
             (*since, *count) = (now, 0);
         }
         *count += 1;
-        (*count <= self.lines).then_some(unsaid)
+        (*count <= self.lines).then_some(suppressed)
     }
 }
 
@@ -44,9 +44,9 @@ mod tests {
     fn a_flood_is_cut_short_and_counted() {
         let log_throttle = LogThrottle::new(LINES, WINDOW);
         let start = Instant::now();
-        let said = (0..1000).filter(|_| log_throttle.next(start).is_some()).count();
+        let said = (0..1000).filter(|_| log_throttle.admit_line(start).is_some()).count();
         assert_eq!(said as u64, LINES);
-        assert_eq!(log_throttle.next(start + WINDOW), Some(1000 - LINES));
-        assert_eq!(log_throttle.next(start + WINDOW), Some(0), "counted once");
+        assert_eq!(log_throttle.admit_line(start + WINDOW), Some(1000 - LINES));
+        assert_eq!(log_throttle.admit_line(start + WINDOW), Some(0), "counted once");
     }
 }

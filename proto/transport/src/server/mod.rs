@@ -63,14 +63,14 @@ impl Default for ServerOptions {
 /// connections, and a live one whose certificate they no longer accept is closed.
 #[derive(Debug)]
 pub struct ServerTls {
-    current: watch::Sender<Arc<Current>>,
+    current: watch::Sender<Arc<TlsSnapshot>>,
     trust_domain: TrustDomain,
     revocations: RevocationList,
 }
 
 /// A snapshot of the TLS settings.
 #[derive(Debug)]
-pub(crate) struct Current {
+pub(crate) struct TlsSnapshot {
     pub(crate) config: Arc<rustls::ServerConfig>,
     pub(crate) members: Arc<MemberVerifier>,
 }
@@ -88,7 +88,7 @@ impl ServerTls {
         revocations: RevocationList,
     ) -> Result<Self, CredentialsError> {
         let current =
-            Current::new(credentials, &clients.into(), &trust_domain, revocations.clone())?;
+            TlsSnapshot::new(credentials, &clients.into(), &trust_domain, revocations.clone())?;
         Ok(Self { current: watch::Sender::new(Arc::new(current)), trust_domain, revocations })
     }
 
@@ -102,12 +102,13 @@ impl ServerTls {
         clients: impl Into<ClientAuthorities>,
     ) -> Result<(), CredentialsError> {
         let revocations = self.revocations.clone();
-        let fresh = Current::new(credentials, &clients.into(), &self.trust_domain, revocations)?;
+        let fresh =
+            TlsSnapshot::new(credentials, &clients.into(), &self.trust_domain, revocations)?;
         self.current.send_replace(Arc::new(fresh));
         Ok(())
     }
 
-    pub(crate) fn watch(&self) -> watch::Receiver<Arc<Current>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<TlsSnapshot>> {
         self.current.subscribe()
     }
 
@@ -116,7 +117,7 @@ impl ServerTls {
     }
 }
 
-impl Current {
+impl TlsSnapshot {
     fn new(
         credentials: &ServerCredentials,
         clients: &ClientAuthorities,
@@ -125,7 +126,7 @@ impl Current {
     ) -> Result<Self, CredentialsError> {
         let members = MemberVerifier::new(clients, trust_domain.clone(), revocations)?;
         let members = Arc::new(members);
-        let config = Arc::new(tls::aggregator(credentials, members.clone())?);
+        let config = Arc::new(tls::aggregator_config(credentials, members.clone())?);
         Ok(Self { config, members })
     }
 }

@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tonic::service::Routes;
 
-use crate::access::Gate;
+use crate::access::AccessGate;
 use crate::error::TransportError;
 use crate::server::accept;
 use crate::server::{ServerOptions, ServerTls};
@@ -16,11 +16,11 @@ use crate::server::{ServerOptions, ServerTls};
 const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Largest HTTP/2 frame; messages are cut into frames of at most this size. Every connection keeps a buffer for
 /// one. With its header of 9 bytes it fills three TLS records.
-const FRAME_BYTES: u32 = 48 * 1024 - 9;
+const MAX_FRAME_BYTES: u32 = 48 * 1024 - 9;
 /// Largest set of HTTP headers.
-const HEADER_BYTES: u32 = 16 * 1024;
+const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// Maximum number of concurrent calls per connection.
-const STREAMS: u32 = 16;
+const MAX_STREAMS: u32 = 16;
 
 /// Serves until `shutdown` completes. Then no connection is accepted, open calls have
 /// `options.shutdown_grace` to end, and what is left is closed.
@@ -42,10 +42,10 @@ pub async fn serve(
         .http2_keepalive_timeout(Some(options.keep_alive_timeout))
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
-        .max_concurrent_streams(STREAMS)
-        .max_frame_size(FRAME_BYTES)
-        .http2_max_header_list_size(HEADER_BYTES)
-        .layer(tower::layer::layer_fn(Gate));
+        .max_concurrent_streams(MAX_STREAMS)
+        .max_frame_size(MAX_FRAME_BYTES)
+        .http2_max_header_list_size(MAX_HEADER_BYTES)
+        .layer(tower::layer::layer_fn(AccessGate));
     let incoming = accept::incoming(listener, tls, options, stopped);
     let signal = async move {
         shutdown.await;

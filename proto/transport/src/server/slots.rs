@@ -28,11 +28,11 @@ impl<K: Ord> Default for ConnectionSlots<K> {
 
 impl<K: Ord + Clone> ConnectionSlots<K> {
     /// Acquires a slot for `key`, if the key holds fewer than `limit`.
-    pub fn take(&self, key: &K, most: usize) -> Option<ConnectionSlot<K>> {
+    pub fn try_acquire(&self, key: &K, limit: usize) -> Option<ConnectionSlot<K>> {
         // The counts remain valid even if the lock is poisoned.
         let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = taken.get(key).copied().unwrap_or(0);
-        if count >= most {
+        if count >= limit {
             return None;
         }
         taken.insert(key.clone(), count + 1);
@@ -59,12 +59,12 @@ mod tests {
     #[test]
     fn each_key_has_so_many_places_and_gets_them_back() {
         let slots = ConnectionSlots::default();
-        let first = slots.take(&"a", 2).unwrap();
-        let second = slots.take(&"a", 2).unwrap();
-        assert!(slots.take(&"a", 2).is_none());
-        assert!(slots.take(&"b", 2).is_some(), "another key has its own");
+        let first = slots.try_acquire(&"a", 2).unwrap();
+        let second = slots.try_acquire(&"a", 2).unwrap();
+        assert!(slots.try_acquire(&"a", 2).is_none());
+        assert!(slots.try_acquire(&"b", 2).is_some(), "another key has its own");
         drop(first);
-        let third = slots.take(&"a", 2).unwrap();
+        let third = slots.try_acquire(&"a", 2).unwrap();
         drop((second, third));
         assert!(slots.0.lock().unwrap().is_empty(), "nothing is remembered of who has left");
     }

@@ -5,12 +5,12 @@ use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 use tributary_wire::v1::{NodeFrame, ServerFrame};
 
-use super::PULSE;
+use super::PULSE_HEADER;
 use crate::client::ClientOptions;
 use crate::services::federation_client;
 
 /// Number of missed heartbeats after which the aggregator is considered dead.
-const MISSED: u32 = 4;
+const MAX_MISSED_PULSES: u32 = 4;
 
 /// The stream of frames that the aggregator sends in a session.
 #[derive(Debug)]
@@ -26,11 +26,11 @@ impl ServerFrames {
         frames: impl Stream<Item = NodeFrame> + Send + 'static,
         options: &ClientOptions,
     ) -> Result<Self, Status> {
-        let millis = u64::try_from((options.silence_limit / MISSED).as_millis());
+        let millis = u64::try_from((options.silence_limit / MAX_MISSED_PULSES).as_millis());
         let mut request = Request::new(frames);
-        request.metadata_mut().insert(PULSE, millis.unwrap_or(u64::MAX).into());
+        request.metadata_mut().insert(PULSE_HEADER, millis.unwrap_or(u64::MAX).into());
         let response = federation_client(channel).session(request).await?;
-        options.liveness.set_pulse(response.metadata().contains_key(PULSE));
+        options.liveness.set_pulse(response.metadata().contains_key(PULSE_HEADER));
         Ok(Self(response.into_inner()))
     }
 

@@ -11,7 +11,7 @@ use tributary_wire::limits::MAX_MESSAGE_BYTES;
 use tributary_wire::v1::NodeFrame;
 
 /// Bytes before a message: whether it is compressed, and its length.
-const PREFIX: usize = 5;
+const PREFIX_BYTES: usize = 5;
 
 /// The frames of one session.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl NodeFrames {
 
     async fn next(&mut self) -> Result<Option<NodeFrame>, Status> {
         loop {
-            let due = self.length.unwrap_or(PREFIX);
+            let due = self.length.unwrap_or(PREFIX_BYTES);
             let taken = (due - self.part.len()).min(self.arrived.len());
             self.part.extend_from_slice(&self.arrived.split_to(taken));
             if self.part.len() < due {
@@ -58,7 +58,7 @@ impl NodeFrames {
             if self.length.take().is_some() {
                 return NodeFrame::from_bytes(part.into()).map(Some).map_err(Status::internal);
             }
-            let length = length_of(&part)?;
+            let length = parse_length_prefix(&part)?;
             (self.length, self.part) = (Some(length), Vec::with_capacity(length));
         }
     }
@@ -80,7 +80,7 @@ impl NodeFrames {
     }
 }
 
-fn length_of(prefix: &[u8]) -> Result<usize, Status> {
+fn parse_length_prefix(prefix: &[u8]) -> Result<usize, Status> {
     let &[0, a, b, c, d] = prefix else {
         return Err(Status::internal("a compressed message, where no compression is agreed"));
     };

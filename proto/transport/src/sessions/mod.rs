@@ -31,7 +31,7 @@ const PATH: &str = "/tributary.v1.Federation/Session";
 
 /// The header that negotiates the heartbeat ("pulse"). The node requests an interval in milliseconds between empty
 /// frames, and the aggregator confirms it.
-const PULSE: &str = "tributary-pulse";
+const PULSE_HEADER: &str = "tributary-pulse";
 /// Minimum and maximum heartbeat interval, in milliseconds.
 const PULSE_MILLIS: (u64, u64) = (100, 3_600_000);
 
@@ -60,25 +60,26 @@ impl<F: Federation> Service<http::Request<Body>> for FederationServer<F> {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let federation = self.0.clone();
         Box::pin(async move {
-            Ok(answer(&*federation, request).await.unwrap_or_else(Status::into_http))
+            Ok(handle_session(&*federation, request).await.unwrap_or_else(Status::into_http))
         })
     }
 }
 
-async fn answer(
+async fn handle_session(
     federation: &impl Federation,
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Status> {
     if request.uri().path() != PATH {
         return Err(Status::unimplemented("no such call"));
     }
-    let asked = request.headers().get(PULSE).and_then(|v| v.to_str().ok()?.parse::<u64>().ok());
-    let pulse = asked.map(|millis| millis.clamp(PULSE_MILLIS.0, PULSE_MILLIS.1));
+    let requested_millis =
+        request.headers().get(PULSE_HEADER).and_then(|v| v.to_str().ok()?.parse::<u64>().ok());
+    let pulse = requested_millis.map(|millis| millis.clamp(PULSE_MILLIS.0, PULSE_MILLIS.1));
     let frames = federation.session(Request::from_http(request.map(NodeFrames::new))).await?;
     let outgoing = Outgoing::new(frames).with_pulse(pulse.map(Duration::from_millis));
     let mut response = http::Response::new(Body::new(outgoing));
     if let Some(millis) = pulse {
-        response.headers_mut().insert(PULSE, millis.into());
+        response.headers_mut().insert(PULSE_HEADER, millis.into());
     }
     response.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     Ok(response)

@@ -16,10 +16,10 @@ use tributary_wire::v1::ServerFrame;
 use super::incoming::too_long;
 
 /// Size from which data is written separately instead of being batched.
-const LONG: usize = 16 * 1024;
+const BATCH_THRESHOLD_BYTES: usize = 16 * 1024;
 
 /// An empty gRPC message, which serves as the heartbeat.
-const EMPTY: [u8; 5] = [0; 5];
+const EMPTY_MESSAGE: [u8; 5] = [0; 5];
 
 /// The response body of a session.
 pub(super) struct Outgoing<S> {
@@ -52,7 +52,7 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
     fn gather(&mut self, context: &mut Context<'_>) -> Vec<u8> {
         let mut piece = Vec::new();
         while let Some(frames) = &mut self.frames
-            && piece.len() < LONG
+            && piece.len() < BATCH_THRESHOLD_BYTES
             && self.rest.is_none()
             && let Poll::Ready(next) = Pin::new(frames).poll_next(context)
         {
@@ -72,7 +72,7 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Outgoing<S> {
         piece.push(0);
         piece.extend_from_slice(&length.to_be_bytes());
         piece.extend_from_slice(&head);
-        if rest.len() < LONG {
+        if rest.len() < BATCH_THRESHOLD_BYTES {
             piece.extend_from_slice(&rest);
         } else {
             self.rest = Some(rest);
@@ -96,7 +96,7 @@ impl<S: Stream<Item = Result<ServerFrame, Status>> + Unpin> Body for Outgoing<S>
         if self.frames.is_some() {
             let Some(pulse) = &mut self.pulse else { return Poll::Pending };
             ready!(pulse.poll_tick(context));
-            return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(&EMPTY)))));
+            return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(&EMPTY_MESSAGE)))));
         }
         Poll::Ready(self.status.take().map(|status| {
             let mut trailers = HeaderMap::new();

@@ -110,9 +110,9 @@ impl World {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let tamper = Arc::new(Mutex::new(None));
-        let enrolment = Desk { ca: ca.clone(), tamper: tamper.clone() };
+        let enrolment = TestEnrolmentService { ca: ca.clone(), tamper: tamper.clone() };
         let renewing = Arc::new(Mutex::new(None));
-        let renewal = Counter { ca: ca.clone(), tamper: renewing.clone() };
+        let renewal = TestMembershipService { ca: ca.clone(), tamper: renewing.clone() };
         let (stop, stopped) = oneshot::channel();
         let server = tokio::spawn(serve(
             listener,
@@ -227,13 +227,13 @@ impl Federation for Echo {
 }
 
 /// An enrolment service that issues a certificate for any token of this CA.
-struct Desk {
+struct TestEnrolmentService {
     ca: Arc<CertificateAuthority>,
     tamper: Arc<Mutex<Option<Tamper>>>,
 }
 
 #[tonic::async_trait]
-impl EnrolmentService for Desk {
+impl EnrolmentService for TestEnrolmentService {
     async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<EnrolReply>, Status> {
         assert!(request.extensions().get::<PeerIdentity>().is_some());
         let invalid = |e: &dyn std::fmt::Display| Status::invalid_argument(e.to_string());
@@ -260,13 +260,13 @@ impl EnrolmentService for Desk {
 }
 
 /// A membership service that renews any member's certificate.
-struct Counter {
+struct TestMembershipService {
     ca: Arc<CertificateAuthority>,
     tamper: Arc<Mutex<Option<RenewTamper>>>,
 }
 
 #[tonic::async_trait]
-impl Membership for Counter {
+impl Membership for TestMembershipService {
     async fn show_roster(
         &self,
         _: Request<tributary_wire::v1::RosterRequest>,

@@ -10,25 +10,25 @@ use crate::v1;
 
 /// A search of the catalogue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wanted {
+pub enum CatalogueSearch {
     /// Datasets that have all of these words; every one if there are none.
     Words(Text),
     /// One dataset of one agency. Written as `nih/flights`.
     Dataset(AgencyName, DatasetName),
 }
 
-impl Wanted {
+impl CatalogueSearch {
     /// Parses `agency/dataset`.
     ///
     /// # Errors
     /// [`NameError`] if a part is not a name, or there are not two.
-    pub fn dataset(text: &str) -> Result<Self, NameError> {
+    pub fn parse_dataset(text: &str) -> Result<Self, NameError> {
         let (agency, dataset) = text.split_once('/').ok_or(NameError)?;
         Ok(Self::Dataset(agency.parse()?, dataset.parse()?))
     }
 }
 
-impl TryFrom<v1::CatalogueRequest> for Wanted {
+impl TryFrom<v1::CatalogueRequest> for CatalogueSearch {
     type Error = WireError;
 
     fn try_from(m: v1::CatalogueRequest) -> Result<Self, WireError> {
@@ -37,8 +37,8 @@ impl TryFrom<v1::CatalogueRequest> for Wanted {
         }
         let problem = "names no agency and dataset, as in nih/flights";
         let field = "catalogue.dataset";
-        match (Self::dataset(&m.dataset), m.words.is_empty()) {
-            (Ok(wanted), true) => Ok(wanted),
+        match (Self::parse_dataset(&m.dataset), m.words.is_empty()) {
+            (Ok(search), true) => Ok(search),
             (Ok(_), false) => {
                 Err(WireError::Invalid { field, problem: "and words: one of them is needed" })
             }
@@ -47,11 +47,13 @@ impl TryFrom<v1::CatalogueRequest> for Wanted {
     }
 }
 
-impl From<Wanted> for v1::CatalogueRequest {
-    fn from(wanted: Wanted) -> Self {
-        match wanted {
-            Wanted::Words(words) => Self { words: words.into_string(), dataset: String::new() },
-            Wanted::Dataset(agency, dataset) => {
+impl From<CatalogueSearch> for v1::CatalogueRequest {
+    fn from(search: CatalogueSearch) -> Self {
+        match search {
+            CatalogueSearch::Words(words) => {
+                Self { words: words.into_string(), dataset: String::new() }
+            }
+            CatalogueSearch::Dataset(agency, dataset) => {
                 Self { words: String::new(), dataset: format!("{agency}/{dataset}") }
             }
         }

@@ -87,7 +87,7 @@ impl From<SubmitJob> for v1::SubmitJobRequest {
 
 /// The reply to a job submission.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Submitted {
+pub struct SubmissionReply {
     /// The new job's identifier.
     pub job: JobName,
     /// Notes for the submitter.
@@ -96,7 +96,7 @@ pub struct Submitted {
     pub default_notes: Option<Vec<Text>>,
 }
 
-impl TryFrom<v1::SubmitJobReply> for Submitted {
+impl TryFrom<v1::SubmitJobReply> for SubmissionReply {
     type Error = WireError;
 
     fn try_from(m: v1::SubmitJobReply) -> Result<Self, WireError> {
@@ -107,8 +107,8 @@ impl TryFrom<v1::SubmitJobReply> for Submitted {
     }
 }
 
-impl From<Submitted> for v1::SubmitJobReply {
-    fn from(m: Submitted) -> Self {
+impl From<SubmissionReply> for v1::SubmitJobReply {
+    fn from(m: SubmissionReply) -> Self {
         Self {
             job: m.job.0,
             notes: write_notes(m.notes),

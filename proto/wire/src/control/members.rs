@@ -200,14 +200,14 @@ impl From<Revoke> for v1::RevokeRequest {
 
 /// The reply to a revocation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Revoked {
+pub struct RevocationReply {
     /// Number of certificates revoked.
     pub certificates: u32,
     /// Notes on the work that the revocation ended or left running.
     pub notes: Vec<Text>,
 }
 
-impl TryFrom<v1::RevokeReply> for Revoked {
+impl TryFrom<v1::RevokeReply> for RevocationReply {
     type Error = WireError;
 
     fn try_from(m: v1::RevokeReply) -> Result<Self, WireError> {
@@ -215,8 +215,8 @@ impl TryFrom<v1::RevokeReply> for Revoked {
     }
 }
 
-impl From<Revoked> for v1::RevokeReply {
-    fn from(m: Revoked) -> Self {
+impl From<RevocationReply> for v1::RevokeReply {
+    fn from(m: RevocationReply) -> Self {
         Self { certificates: m.certificates, notes: write_notes(m.notes) }
     }
 }

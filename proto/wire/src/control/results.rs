@@ -1,6 +1,6 @@
 //! Control messages for job results: file transfer, lineage and waivers.
 
-use super::catalogue::Wanted;
+use super::catalogue::CatalogueSearch;
 use super::jobs::JobName;
 use crate::convert::{array, bounded};
 use crate::error::WireError;
@@ -56,7 +56,7 @@ fn is_file_name(part: &str) -> bool {
 
 /// The subject of a lineage request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Traced {
+pub enum LineageSubject {
     /// A job's model or answer, by the job's identifier.
     Job(JobName),
     /// A job's model or answer, by the job hash that released models contain.
@@ -65,15 +65,15 @@ pub enum Traced {
     Dataset(AgencyName, DatasetName),
 }
 
-impl TryFrom<v1::LineageRequest> for Traced {
+impl TryFrom<v1::LineageRequest> for LineageSubject {
     type Error = WireError;
 
     fn try_from(m: v1::LineageRequest) -> Result<Self, WireError> {
         match (m.job.is_empty(), m.job_hash.is_empty(), m.dataset.is_empty()) {
             (false, true, true) => Ok(Self::Job(JobName::parse("lineage.job", m.job)?)),
             (true, false, true) => Ok(Self::JobHash(array("lineage.job_hash", &m.job_hash)?)),
-            (true, true, false) => match Wanted::dataset(&m.dataset) {
-                Ok(Wanted::Dataset(agency, dataset)) => Ok(Self::Dataset(agency, dataset)),
+            (true, true, false) => match CatalogueSearch::parse_dataset(&m.dataset) {
+                Ok(CatalogueSearch::Dataset(agency, dataset)) => Ok(Self::Dataset(agency, dataset)),
                 _ => {
                     let problem = "names no agency and dataset, as in nih/flights";
                     Err(WireError::Invalid { field: "lineage.dataset", problem })
@@ -87,12 +87,12 @@ impl TryFrom<v1::LineageRequest> for Traced {
     }
 }
 
-impl From<Traced> for v1::LineageRequest {
-    fn from(traced: Traced) -> Self {
-        match traced {
-            Traced::Job(job) => Self { job: job.0, ..Self::default() },
-            Traced::JobHash(hash) => Self { job_hash: hash.to_vec(), ..Self::default() },
-            Traced::Dataset(agency, dataset) => {
+impl From<LineageSubject> for v1::LineageRequest {
+    fn from(subject: LineageSubject) -> Self {
+        match subject {
+            LineageSubject::Job(job) => Self { job: job.0, ..Self::default() },
+            LineageSubject::JobHash(hash) => Self { job_hash: hash.to_vec(), ..Self::default() },
+            LineageSubject::Dataset(agency, dataset) => {
                 Self { dataset: format!("{agency}/{dataset}"), ..Self::default() }
             }
         }

@@ -11,7 +11,7 @@ use prost::Message;
 
 use crate::error::WireError;
 use crate::limits::MAX_PEM_BYTES;
-use crate::session::{BookMark, FromNode, ToNode};
+use crate::session::{FromNode, LedgerMark, ToNode};
 use crate::v1;
 
 impl FromNode {
@@ -74,13 +74,13 @@ fn pem(field: &'static str, text: String) -> Result<String, WireError> {
 }
 
 /// Parses the position of an agency's budget ledger. `field` names the mark in errors.
-fn book_mark(field: &'static str, book: &v1::BookMark) -> Result<BookMark, WireError> {
-    Ok(BookMark { entries: book.entries, mark: array(field, &book.mark)? })
+fn parse_ledger_mark(field: &'static str, ledger: &v1::BookMark) -> Result<LedgerMark, WireError> {
+    Ok(LedgerMark { entries: ledger.entries, mark: array(field, &ledger.mark)? })
 }
 
-impl From<BookMark> for v1::BookMark {
-    fn from(book: BookMark) -> Self {
-        Self { entries: book.entries, mark: book.mark.to_vec() }
+impl From<LedgerMark> for v1::BookMark {
+    fn from(ledger: LedgerMark) -> Self {
+        Self { entries: ledger.entries, mark: ledger.mark.to_vec() }
     }
 }
 

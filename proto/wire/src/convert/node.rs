@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{array, book_mark, bounded, bytes};
+use super::{array, bounded, bytes, parse_ledger_mark};
 use crate::error::WireError;
 use crate::limits::{
     MAX_CARD_BYTES, MAX_DATASETS, MAX_LIMITS_BYTES, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES,
@@ -12,7 +12,7 @@ use crate::names::DatasetName;
 use crate::reasons::released;
 use crate::session::{
     Card, Dataset, FromNode, Hello, JobAnswer, JobReply, RefusalCode, RefusalDetail, Report,
-    ReportCode, Resume, Secagg, Signed, StudyAnswer, StudyReply, Withdrawal,
+    ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, Withdrawal,
 };
 use crate::text::Text;
 use crate::v1::{self, job_reply::Answer, node_frame::Frame};
@@ -22,10 +22,10 @@ impl TryFrom<v1::NodeFrame> for FromNode {
 
     fn try_from(frame: v1::NodeFrame) -> Result<Self, WireError> {
         match frame.frame.ok_or(WireError::Missing { field: "frame" })? {
-            Frame::Hello(m) => hello(m).map(Self::Hello),
-            Frame::JobReply(m) => job_reply(m).map(Self::JobReply),
+            Frame::Hello(m) => parse_hello(m).map(Self::Hello),
+            Frame::JobReply(m) => parse_job_reply(m).map(Self::JobReply),
             Frame::Secagg(m) => m.try_into().map(Self::Secagg),
-            Frame::Report(m) => report(m).map(Self::Report),
+            Frame::Report(m) => parse_report(m).map(Self::Report),
             Frame::Heartbeat(v1::Heartbeat { book: None, limits, .. }) if !limits.is_empty() => {
                 bytes("heartbeat.limits", limits, MAX_LIMITS_BYTES).map(Self::Limits)
             }
@@ -38,10 +38,10 @@ impl TryFrom<v1::NodeFrame> for FromNode {
                 array("heartbeat.computing", &computing).map(Self::Computing)
             }
             Frame::Heartbeat(v1::Heartbeat { book: Some(book), .. }) => {
-                book_mark("heartbeat.book.mark", &book).map(Self::Book)
+                parse_ledger_mark("heartbeat.book.mark", &book).map(Self::Ledger)
             }
-            Frame::Card(m) => card(m).map(Self::Card),
-            Frame::StudyReply(m) => study_reply(&m).map(Self::StudyReply),
+            Frame::Card(m) => parse_card(m).map(Self::Card),
+            Frame::StudyReply(m) => parse_study_reply(&m).map(Self::StudyReply),
         }
     }
 }
@@ -58,13 +58,13 @@ impl From<FromNode> for v1::NodeFrame {
                 process: m.process.map(|process| process.to_vec()).unwrap_or_default(),
                 waiting_jobs: m.waiting_jobs.iter().map(|job| job.to_vec()).collect(),
                 withdrawals: m.withdrawals.into_iter().map(Into::into).collect(),
-                book: m.book.map(Into::into),
+                book: m.ledger.map(Into::into),
                 training_jobs: if m.training_jobs > 1 { m.training_jobs } else { 0 },
                 other_jobs: m.other_jobs.into_iter().map(Into::into).collect(),
             }),
             FromNode::JobReply(m) => Frame::JobReply(v1::JobReply {
                 job_hash: m.job.to_vec(),
-                answer: Some(answer(m.answer, m.source)),
+                answer: Some(encode_answer(m.answer, m.source)),
             }),
             FromNode::Secagg(m) => Frame::Secagg(m.into()),
             FromNode::Report(m) => Frame::Report(v1::Report {
@@ -75,7 +75,7 @@ impl From<FromNode> for v1::NodeFrame {
                 text: m.text.into_string(),
             }),
             FromNode::Heartbeat => Frame::Heartbeat(v1::Heartbeat::default()),
-            FromNode::Book(book) => {
+            FromNode::Ledger(book) => {
                 Frame::Heartbeat(v1::Heartbeat { book: Some(book.into()), ..Default::default() })
             }
             FromNode::Computing(job) => {
@@ -141,7 +141,7 @@ impl From<Withdrawal> for v1::Withdrawal {
     }
 }
 
-fn answer(answer: JobAnswer, source: Option<Signed>) -> Answer {
+fn encode_answer(answer: JobAnswer, source: Option<SignedJson>) -> Answer {
     match answer {
         JobAnswer::Accepted => {
             let source = source.map(|source| (source.text, source.signature.to_vec()));
@@ -156,10 +156,11 @@ fn answer(answer: JobAnswer, source: Option<Signed>) -> Answer {
     }
 }
 
-fn hello(m: v1::Hello) -> Result<Hello, WireError> {
+fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
     let found = m.datasets.len();
     let datasets = bounded("hello.datasets", m.datasets, found, 0, MAX_DATASETS)?;
-    let datasets: Vec<Dataset> = datasets.into_iter().map(dataset).collect::<Result<_, _>>()?;
+    let datasets: Vec<Dataset> =
+        datasets.into_iter().map(parse_dataset).collect::<Result<_, _>>()?;
     let names: BTreeSet<_> = datasets.iter().map(|d| &d.name).collect();
     if names.len() != datasets.len() {
         let problem = "has a name twice";
@@ -167,8 +168,8 @@ fn hello(m: v1::Hello) -> Result<Hello, WireError> {
     }
     let (field, found) = ("hello.waiting_jobs", m.waiting_jobs.len());
     let waiting = bounded(field, m.waiting_jobs, found, 0, MAX_WAITING_JOBS)?;
-    let first = m.resume.map(resume).transpose()?;
-    let other_jobs = other_jobs(m.other_jobs, first.as_ref())?;
+    let first = m.resume.map(parse_resume).transpose()?;
+    let other_jobs = parse_other_jobs(m.other_jobs, first.as_ref())?;
     Ok(Hello {
         protocol_version: m.protocol_version,
         software_version: Text::parse("hello.software_version", m.software_version)?,
@@ -183,19 +184,19 @@ fn hello(m: v1::Hello) -> Result<Hello, WireError> {
         withdrawals: {
             let found = m.withdrawals.len();
             let all = bounded("hello.withdrawals", m.withdrawals, found, 0, MAX_WITHDRAWALS)?;
-            all.into_iter().map(withdrawal).collect::<Result<_, _>>()?
+            all.into_iter().map(parse_withdrawal).collect::<Result<_, _>>()?
         },
-        book: m.book.map(|book| book_mark("hello.book.mark", &book)).transpose()?,
+        ledger: m.book.map(|book| parse_ledger_mark("hello.book.mark", &book)).transpose()?,
         // Newer software may support more jobs.
         training_jobs: m.training_jobs.clamp(1, MAX_TRAINING_JOBS),
         other_jobs,
     })
 }
 
-fn other_jobs(m: Vec<v1::Resume>, first: Option<&Resume>) -> Result<Vec<Resume>, WireError> {
+fn parse_other_jobs(m: Vec<v1::Resume>, first: Option<&Resume>) -> Result<Vec<Resume>, WireError> {
     let (field, found) = ("hello.other_jobs", m.len());
     let others = bounded(field, m, found, 0, MAX_TRAINING_JOBS as usize - 1)?;
-    let others: Vec<Resume> = others.into_iter().map(resume).collect::<Result<_, _>>()?;
+    let others: Vec<Resume> = others.into_iter().map(parse_resume).collect::<Result<_, _>>()?;
     let mut named = BTreeSet::new();
     if !first.into_iter().chain(&others).all(|job| named.insert(job.job)) {
         return Err(WireError::Invalid { field, problem: "has a job twice" });
@@ -203,7 +204,7 @@ fn other_jobs(m: Vec<v1::Resume>, first: Option<&Resume>) -> Result<Vec<Resume>,
     Ok(others)
 }
 
-fn withdrawal(m: v1::Withdrawal) -> Result<Withdrawal, WireError> {
+fn parse_withdrawal(m: v1::Withdrawal) -> Result<Withdrawal, WireError> {
     Ok(Withdrawal {
         dataset: DatasetName::parse("hello.withdrawals.dataset", m.dataset)?,
         unix_seconds: m.unix_seconds,
@@ -211,7 +212,7 @@ fn withdrawal(m: v1::Withdrawal) -> Result<Withdrawal, WireError> {
     })
 }
 
-fn study_reply(m: &v1::StudyReply) -> Result<StudyReply, WireError> {
+fn parse_study_reply(m: &v1::StudyReply) -> Result<StudyReply, WireError> {
     let answer = StudyAnswer::parse("study_reply.answer", m.answer)?;
     if (m.until > 0) != (answer == StudyAnswer::Approved) {
         let problem = "belongs to an approval and only there";
@@ -225,7 +226,7 @@ fn study_reply(m: &v1::StudyReply) -> Result<StudyReply, WireError> {
     Ok(StudyReply { study: array("study_reply.study", &m.study)?, answer, until: m.until, message })
 }
 
-fn dataset(m: v1::Dataset) -> Result<Dataset, WireError> {
+fn parse_dataset(m: v1::Dataset) -> Result<Dataset, WireError> {
     if m.declared_records == 0 {
         let field = "hello.datasets.declared_records";
         return Err(WireError::Invalid { field, problem: "must be at least 1" });
@@ -238,7 +239,7 @@ fn dataset(m: v1::Dataset) -> Result<Dataset, WireError> {
     Ok(Dataset { name, declared_records: m.declared_records, card })
 }
 
-fn card(m: v1::Card) -> Result<Card, WireError> {
+fn parse_card(m: v1::Card) -> Result<Card, WireError> {
     Ok(Card {
         dataset: DatasetName::parse("card.dataset", m.dataset)?,
         card: bytes("card.card", m.card, MAX_CARD_BYTES)?,
@@ -246,7 +247,7 @@ fn card(m: v1::Card) -> Result<Card, WireError> {
     })
 }
 
-fn resume(m: v1::Resume) -> Result<Resume, WireError> {
+fn parse_resume(m: v1::Resume) -> Result<Resume, WireError> {
     let job = array("hello.resume.job_hash", &m.job_hash)?;
     let upload = match m.upload_context.is_empty() {
         true => None,
@@ -255,12 +256,12 @@ fn resume(m: v1::Resume) -> Result<Resume, WireError> {
     Ok(Resume { job, next_round: m.next_round, epoch: m.epoch, upload })
 }
 
-fn job_reply(m: v1::JobReply) -> Result<JobReply, WireError> {
+fn parse_job_reply(m: v1::JobReply) -> Result<JobReply, WireError> {
     let mut source = None;
     let answer = match m.answer.ok_or(WireError::Missing { field: "job_reply.answer" })? {
         Answer::Accepted(m) => {
             if !m.source.is_empty() {
-                source = Some(Signed {
+                source = Some(SignedJson {
                     text: bytes("job_reply.accepted.source", m.source, MAX_SOURCE_BYTES)?,
                     signature: array("job_reply.accepted.signature", &m.signature)?,
                 });
@@ -286,7 +287,7 @@ fn refusal_detail(m: &v1::JobRefused) -> Option<RefusalDetail> {
     m.detail.and_then(known).or_else(|| released::parse_detail(&m.text))
 }
 
-fn report(m: v1::Report) -> Result<Report, WireError> {
+fn parse_report(m: v1::Report) -> Result<Report, WireError> {
     let too_large = |_| WireError::Invalid { field: "report.attempt", problem: "is above 65535" };
     Ok(Report {
         job: array("report.job_hash", &m.job_hash)?,

@@ -1,6 +1,6 @@
 //! Protobuf conversions of the aggregator's frames.
 
-use super::{array, book_mark, bounded, bytes, optional};
+use super::{array, bounded, bytes, optional, parse_ledger_mark};
 use crate::error::WireError;
 use crate::limits::{
     MAX_CERTIFICATE_BYTES, MAX_MANIFEST_BYTES, MAX_PERSON_DETAILS, MAX_STATE_CHUNK_BYTES,
@@ -19,14 +19,14 @@ impl TryFrom<v1::ServerFrame> for ToNode {
 
     fn try_from(frame: v1::ServerFrame) -> Result<Self, WireError> {
         match frame.frame.ok_or(WireError::Missing { field: "frame" })? {
-            Frame::Welcome(m) => welcome(m).map(Self::Welcome),
-            Frame::Refused(m) => refused(m).map(Self::Refused),
-            Frame::JobOffer(m) => job_offer(m).map(Self::JobOffer),
+            Frame::Welcome(m) => parse_welcome(m).map(Self::Welcome),
+            Frame::Refused(m) => parse_refusal(m).map(Self::Refused),
+            Frame::JobOffer(m) => parse_job_offer(m).map(Self::JobOffer),
             Frame::Secagg(m) => m.try_into().map(Self::Secagg),
-            Frame::StateChunk(m) => state_chunk(m).map(Self::StateChunk),
+            Frame::StateChunk(m) => parse_state_chunk(m).map(Self::StateChunk),
             Frame::Idle(m) => Ok(Self::Idle { text: Text::parse("idle.text", m.text)? }),
-            Frame::JobEnd(m) => job_end(m).map(Self::JobEnd),
-            Frame::Checkpoint(m) => checkpoint(&m).map(Self::Checkpoint),
+            Frame::JobEnd(m) => parse_job_end(m).map(Self::JobEnd),
+            Frame::Checkpoint(m) => parse_checkpoint(&m).map(Self::Checkpoint),
             Frame::CardRequest(m) => Ok(Self::CardRequest {
                 dataset: DatasetName::parse("card_request.dataset", m.dataset)?,
             }),
@@ -37,11 +37,11 @@ impl TryFrom<v1::ServerFrame> for ToNode {
                     why if why.is_empty() => None,
                     why => Some(Text::parse("study_offer.ended", why)?),
                 },
-                requester: m.requester.map(requester).transpose()?,
+                requester: m.requester.map(parse_requester).transpose()?,
             })),
             Frame::KnownBook(m) => {
-                let book = m.book.map(|book| book_mark("known_book.book.mark", &book));
-                book.transpose().map(Self::KnownBook)
+                let book = m.book.map(|book| parse_ledger_mark("known_book.book.mark", &book));
+                book.transpose().map(Self::KnownLedger)
             }
         }
     }
@@ -99,7 +99,7 @@ impl From<ToNode> for v1::ServerFrame {
                 ended: m.ended.map(Text::into_string).unwrap_or_default(),
                 requester: m.requester.map(Into::into),
             }),
-            ToNode::KnownBook(book) => {
+            ToNode::KnownLedger(book) => {
                 Frame::KnownBook(v1::KnownBook { book: book.map(Into::into) })
             }
         };
@@ -107,7 +107,7 @@ impl From<ToNode> for v1::ServerFrame {
     }
 }
 
-fn welcome(m: v1::Welcome) -> Result<Welcome, WireError> {
+fn parse_welcome(m: v1::Welcome) -> Result<Welcome, WireError> {
     Ok(Welcome {
         protocol_version: m.protocol_version,
         software_version: Text::parse("welcome.software_version", m.software_version)?,
@@ -115,24 +115,24 @@ fn welcome(m: v1::Welcome) -> Result<Welcome, WireError> {
     })
 }
 
-fn refused(m: v1::Refused) -> Result<Refused, WireError> {
+fn parse_refusal(m: v1::Refused) -> Result<Refused, WireError> {
     Ok(Refused {
         code: SessionRefusalCode::parse("refused.code", m.code)?,
         text: Text::parse("refused.text", m.text)?,
     })
 }
 
-fn job_offer(m: v1::JobOffer) -> Result<JobOffer, WireError> {
+fn parse_job_offer(m: v1::JobOffer) -> Result<JobOffer, WireError> {
     Ok(JobOffer {
         manifest: bytes("job_offer.manifest", m.manifest, MAX_MANIFEST_BYTES)?,
         signature: array("job_offer.signature", &m.signature)?,
-        start: m.start.map(job_start).transpose()?,
+        start: m.start.map(parse_job_start).transpose()?,
         rank: m.rank,
-        requester: m.requester.map(requester).transpose()?,
+        requester: m.requester.map(parse_requester).transpose()?,
     })
 }
 
-fn requester(m: v1::Requester) -> Result<Requester, WireError> {
+fn parse_requester(m: v1::Requester) -> Result<Requester, WireError> {
     let found = m.details.len();
     let details = bounded("requester.details", m.details, found, 0, MAX_PERSON_DETAILS)?;
     let parse = |m: v1::PersonDetails| {
@@ -161,7 +161,7 @@ impl From<Requester> for v1::Requester {
     }
 }
 
-fn job_start(m: v1::JobStart) -> Result<JobStart, WireError> {
+fn parse_job_start(m: v1::JobStart) -> Result<JobStart, WireError> {
     let field = "job_offer.start.certificate";
     Ok(JobStart {
         manifest: bytes("job_offer.start.manifest", m.manifest, MAX_MANIFEST_BYTES)?,
@@ -169,7 +169,7 @@ fn job_start(m: v1::JobStart) -> Result<JobStart, WireError> {
     })
 }
 
-fn state_chunk(m: v1::StateChunk) -> Result<StateChunk, WireError> {
+fn parse_state_chunk(m: v1::StateChunk) -> Result<StateChunk, WireError> {
     if !(1..=MAX_STATE_CHUNKS).contains(&m.count) {
         return Err(WireError::Invalid { field: "state_chunk.count", problem: "is out of bounds" });
     }
@@ -193,7 +193,7 @@ fn state_chunk(m: v1::StateChunk) -> Result<StateChunk, WireError> {
     })
 }
 
-fn job_end(m: v1::JobEnd) -> Result<JobEnd, WireError> {
+fn parse_job_end(m: v1::JobEnd) -> Result<JobEnd, WireError> {
     let outcome = JobOutcome::parse("job_end.outcome", m.outcome)?;
     let certificate = optional("job_end.certificate", m.certificate, MAX_CERTIFICATE_BYTES)?;
     if outcome == JobOutcome::Completed && certificate.is_none() {
@@ -207,7 +207,7 @@ fn job_end(m: v1::JobEnd) -> Result<JobEnd, WireError> {
     })
 }
 
-fn checkpoint(m: &v1::Checkpoint) -> Result<Checkpoint, WireError> {
+fn parse_checkpoint(m: &v1::Checkpoint) -> Result<Checkpoint, WireError> {
     if m.length == 0 {
         let field = "checkpoint.length";
         return Err(WireError::Invalid { field, problem: "must be at least 1" });

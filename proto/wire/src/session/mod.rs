@@ -12,7 +12,7 @@ pub use codes::{
     JobOutcome, RefusalCode, RefusalDetail, ReportCode, SessionRefusalCode, StudyAnswer,
 };
 pub use node::{
-    Card, Dataset, FromNode, Hello, JobAnswer, JobReply, Report, Resume, Signed, StudyReply,
+    Card, Dataset, FromNode, Hello, JobAnswer, JobReply, Report, Resume, SignedJson, StudyReply,
     Withdrawal,
 };
 pub use server::{
@@ -40,14 +40,14 @@ impl fmt::Debug for Secagg {
 
 /// The position of an agency's budget ledger.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct BookMark {
+pub struct LedgerMark {
     /// Number of ledger entries.
     pub entries: u64,
     /// Identifies the last entry. It reveals nothing without the agency's salt.
     pub mark: [u8; 32],
 }
 
-impl fmt::Debug for BookMark {
+impl fmt::Debug for LedgerMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "LedgerMark({}, {})", self.entries, short_hash(&self.mark))
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::codes::{RefusalCode, RefusalDetail, ReportCode, StudyAnswer};
-use super::{BookMark, Secagg, short_hash};
+use super::{LedgerMark, Secagg, short_hash};
 use crate::names::DatasetName;
 use crate::text::Text;
 
@@ -21,7 +21,7 @@ pub enum FromNode {
     /// The node is alive.
     Heartbeat,
     /// The node's budget ledger has new entries. Older software reads this as a [`FromNode::Heartbeat`].
-    Book(BookMark),
+    Ledger(LedgerMark),
     /// The node is still computing for a round of this job. Earlier software takes it for a [`FromNode::Heartbeat`].
     Computing([u8; 32]),
     /// The limits that its agency publishes, as JSON by dataset. Earlier software takes it for a [`FromNode::Heartbeat`].
@@ -54,7 +54,7 @@ pub struct Hello {
     /// Datasets that the agency has withdrawn, at most [`crate::limits::MAX_WITHDRAWALS`].
     pub withdrawals: Vec<Withdrawal>,
     /// The position of the node's budget ledger. Older software omits it.
-    pub book: Option<BookMark>,
+    pub ledger: Option<LedgerMark>,
     /// Number of concurrent training jobs that the node accepts, from 1 to [`crate::limits::MAX_TRAINING_JOBS`]. It is
     /// 1 for older software.
     pub training_jobs: u32,
@@ -76,7 +76,7 @@ pub struct Withdrawal {
 
 /// A text with an agency's signature over its hash.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Signed {
+pub struct SignedJson {
     /// Canonical JSON.
     pub text: Vec<u8>,
     /// Ed25519 signature.
@@ -140,7 +140,7 @@ pub struct JobReply {
     pub answer: JobAnswer,
     /// On acceptance, the agency's source statement, of at most [`crate::limits::MAX_SOURCE_BYTES`]. Older software
     /// omits it.
-    pub source: Option<Signed>,
+    pub source: Option<SignedJson>,
 }
 
 /// A node's acceptance or refusal of a job.
@@ -196,7 +196,7 @@ impl fmt::Debug for Withdrawal {
     }
 }
 
-impl fmt::Debug for Signed {
+impl fmt::Debug for SignedJson {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SignedJson({} bytes)", self.text.len())
     }

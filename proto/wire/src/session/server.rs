@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::codes::{JobOutcome, SessionRefusalCode};
-use super::{BookMark, Secagg, short_hash};
+use super::{LedgerMark, Secagg, short_hash};
 use crate::names::DatasetName;
 use crate::text::Text;
 
@@ -38,7 +38,7 @@ pub enum ToNode {
     StudyOffer(StudyOffer),
     /// The last position of the agency's budget ledger that the aggregator recorded, if any. It is sent only to a node
     /// that reported its own.
-    KnownBook(Option<BookMark>),
+    KnownLedger(Option<LedgerMark>),
 }
 
 /// An access request for an agency's stewards.

@@ -28,7 +28,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 training_jobs: 1,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
-                book: None,
+                ledger: None,
             }),
         ),
         (
@@ -44,7 +44,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 training_jobs: 1,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
-                book: None,
+                ledger: None,
             }),
         ),
         (
@@ -88,7 +88,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 training_jobs: 1,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
-                book: None,
+                ledger: None,
             }),
         ),
         (
@@ -104,10 +104,10 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
             FromNode::JobReply(JobReply {
                 job,
                 answer: JobAnswer::Accepted,
-                source: Some(Signed { text: b"{}".to_vec(), signature: [8; 64] }),
+                source: Some(SignedJson { text: b"{}".to_vec(), signature: [8; 64] }),
             }),
         ),
-        ("heartbeat.book", FromNode::Book(BookMark { entries: 41, mark: [6; 32] })),
+        ("heartbeat.book", FromNode::Ledger(LedgerMark { entries: 41, mark: [6; 32] })),
         (
             "hello.book",
             FromNode::Hello(Hello {
@@ -121,7 +121,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 training_jobs: 1,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
-                book: Some(BookMark { entries: 40, mark: [7; 32] }),
+                ledger: Some(LedgerMark { entries: 40, mark: [7; 32] }),
             }),
         ),
         (
@@ -230,7 +230,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
                 requester: None,
             }),
         ),
-        ("known_book", ToNode::KnownBook(Some(BookMark { entries: 40, mark: [7; 32] }))),
-        ("known_book.none", ToNode::KnownBook(None)),
+        ("known_book", ToNode::KnownLedger(Some(LedgerMark { entries: 40, mark: [7; 32] }))),
+        ("known_book.none", ToNode::KnownLedger(None)),
     ]
 }

@@ -5,8 +5,8 @@
 //! validation set of one tenth of the training records controls early stopping and selects between the two. The test
 //! table influences no choice.
 
-mod aside;
 mod network;
+mod validation;
 
 use std::borrow::Cow;
 
@@ -18,22 +18,22 @@ use tributary_training::boosting::BoostedTrees;
 use tributary_training::local::Source;
 use tributary_training::{Evaluation, evaluate};
 
-use aside::{places, split};
 use network::{Recipe, exact_normalisation, fit};
 use tributary_federation::error::SimulationError;
 use tributary_federation::parallel;
 use tributary_federation::tables::data::{Tables, all_rows};
 use tributary_federation::trainers::{self, TrainerKind};
+use validation::{person_positions, split};
 
 pub use network::Passes;
 
 /// Hidden layer widths of the baseline network when the job's own model can only be trained by a federation.
-const USUAL_NETWORK: [u32; 1] = [32];
+const DEFAULT_HIDDEN_LAYERS: [u32; 1] = [32];
 
 /// The models that are trained for a baseline.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Contest {
+pub enum BaselineModels {
     /// The job's own network, trained for a few passes. This isolates the cost of federation itself.
     SameNetwork,
     /// The better of the job's network, trained to convergence, and boosted trees.
@@ -43,25 +43,25 @@ pub enum Contest {
 
 /// A baseline model's results on each test table.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Trained {
+pub struct BaselineResult {
     /// Display name of the model family.
     pub name: &'static str,
     /// Metrics on each test table.
-    pub measured: Vec<Evaluation>,
+    pub evaluations: Vec<Evaluation>,
     /// Mean validation loss, by which models are ranked.
     loss: f64,
 }
 
 /// The models trained on the same records, best first.
-pub type Compared = Vec<Trained>;
+pub type RankedBaselines = Vec<BaselineResult>;
 
 /// Baselines, measured on the test table.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Baselines {
     /// Models trained on the pooled records; empty if baselines are disabled.
-    pub pooled: Compared,
+    pub pooled: RankedBaselines,
     /// Models trained on each agency's own records, in roster order.
-    pub silos: Vec<(String, Compared)>,
+    pub silos: Vec<(String, RankedBaselines)>,
 }
 
 /// Trains and evaluates all baselines deterministically. `done` receives the completed and total counts.
@@ -78,8 +78,8 @@ pub fn run(
     // The largest group goes first, so that it does not finish long after the others.
     let alone = all.iter().map(|at| vec![*at]);
     let groups: Vec<Vec<usize>> = [all.clone()].into_iter().chain(alone).collect();
-    let with = Baseline { job, kind, tables, contest: Contest::Best };
-    let mut compared = with.train(&groups, &[&tables.test], done)?.into_iter();
+    let baseline = BaselineTrainer { job, kind, tables, candidates: BaselineModels::Best };
+    let mut compared = baseline.train(&groups, &[&tables.test], done)?.into_iter();
     let pooled = compared.next().unwrap_or_default();
     let names = tables.silos.iter().map(|(name, _)| name.clone());
     Ok(Baselines { pooled, silos: names.zip(compared).collect() })
@@ -95,10 +95,11 @@ pub fn train(
     tables: &Tables,
     groups: &[Vec<usize>],
     tests: &[&Dataset],
-    (kind, contest): (TrainerKind, Contest),
+    (kind, candidates): (TrainerKind, BaselineModels),
 ) -> Result<Vec<Vec<Evaluation>>, SimulationError> {
-    let compared = Baseline { job, kind, tables, contest }.train(groups, tests, &|_, _| {})?;
-    let best = |all: Compared| all.into_iter().next().map(|best| best.measured);
+    let compared =
+        BaselineTrainer { job, kind, tables, candidates }.train(groups, tests, &|_, _| {})?;
+    let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
     Ok(compared.into_iter().filter_map(best).collect())
 }
 
@@ -108,30 +109,32 @@ pub fn train(
 ///
 /// # Errors
 /// If a trainer fails.
-pub fn cyclic(
+pub fn train_cyclic(
     job: &JobSpec,
     tables: &Tables,
     tests: &[&Dataset],
     kind: TrainerKind,
 ) -> Result<Vec<Evaluation>, SimulationError> {
     let all: Vec<usize> = (0..tables.silos.len()).collect();
-    let with = Baseline { job, kind, tables, contest: Contest::SameNetwork };
-    Ok(with.network(&all, &with.parts(&all)?, tests, true)?.measured)
+    let baseline = BaselineTrainer { job, kind, tables, candidates: BaselineModels::SameNetwork };
+    Ok(baseline.train_network(&all, &baseline.split_rows(&all)?, tests, true)?.evaluations)
 }
 
 /// Returns the job's network, or a conventional substitute if the job trains trees.
-fn network_of(model: &ModelSpec) -> Cow<'_, ModelSpec> {
+fn baseline_network(model: &ModelSpec) -> Cow<'_, ModelSpec> {
     match model {
         ModelSpec::Trees(trees) if !trees.intervals.is_empty() => {
             Cow::Owned(ModelSpec::Cox(Cox { intervals: trees.intervals.clone() }))
         }
-        ModelSpec::Trees(_) => Cow::Owned(ModelSpec::Mlp(Mlp { hidden: USUAL_NETWORK.to_vec() })),
+        ModelSpec::Trees(_) => {
+            Cow::Owned(ModelSpec::Mlp(Mlp { hidden: DEFAULT_HIDDEN_LAYERS.to_vec() }))
+        }
         _ => Cow::Borrowed(model),
     }
 }
 
 /// Returns the display name of a baseline network.
-fn name_of(model: &ModelSpec) -> &'static str {
+fn display_name(model: &ModelSpec) -> &'static str {
     match model {
         ModelSpec::Mlp(Mlp { hidden }) if hidden.is_empty() => "logistic regression",
         ModelSpec::Cox(_) => "proportional hazards",
@@ -139,34 +142,38 @@ fn name_of(model: &ModelSpec) -> &'static str {
     }
 }
 
-struct Baseline<'a> {
+struct BaselineTrainer<'a> {
     job: &'a JobSpec,
     kind: TrainerKind,
     tables: &'a Tables,
-    contest: Contest,
+    candidates: BaselineModels,
 }
 
-impl Baseline<'_> {
+impl BaselineTrainer<'_> {
     /// Trains the baselines of each group. `on_progress` receives the completed and total group counts.
     fn train(
         &self,
         groups: &[Vec<usize>],
         tests: &[&Dataset],
-        through: &(dyn Fn(usize, usize) + Sync),
-    ) -> Result<Vec<Compared>, SimulationError> {
+        on_progress: &(dyn Fn(usize, usize) + Sync),
+    ) -> Result<Vec<RankedBaselines>, SimulationError> {
         let (threads, done) =
-            (trainers::at_once(&self.job.model), |done| through(done, groups.len()));
+            (trainers::concurrency(&self.job.model), |done| on_progress(done, groups.len()));
         parallel::map(threads, groups, |group| self.compare(group, tests), done)
             .into_iter()
             .collect()
     }
 
     /// Trains all candidate models on the records of `agencies`, and ranks them.
-    fn compare(&self, agencies: &[usize], tests: &[&Dataset]) -> Result<Compared, SimulationError> {
-        let parts = self.parts(agencies)?;
-        let mut all = vec![self.network(agencies, &parts, tests, false)?];
-        if self.contest == Contest::Best {
-            all.extend(self.trees(agencies, &parts, tests));
+    fn compare(
+        &self,
+        agencies: &[usize],
+        tests: &[&Dataset],
+    ) -> Result<RankedBaselines, SimulationError> {
+        let parts = self.split_rows(agencies)?;
+        let mut all = vec![self.train_network(agencies, &parts, tests, false)?];
+        if self.candidates == BaselineModels::Best {
+            all.extend(self.train_trees(agencies, &parts, tests));
         }
         // A NaN loss ranks last.
         all.sort_by(|a, b| a.loss.total_cmp(&b.loss));
@@ -178,53 +185,60 @@ impl Baseline<'_> {
     }
 
     /// Returns each agency's training and validation rows.
-    fn parts(&self, agencies: &[usize]) -> Result<Vec<aside::Parts>, SimulationError> {
-        let places = places(self.tables, agencies)?;
-        Ok(split(&self.data(agencies), places.as_deref(), self.contest))
+    fn split_rows(
+        &self,
+        agencies: &[usize],
+    ) -> Result<Vec<validation::ValidationSplit>, SimulationError> {
+        let places = person_positions(self.tables, agencies)?;
+        Ok(split(&self.data(agencies), places.as_deref(), self.candidates))
     }
 
     /// Trains the network on all records mixed or, with `in_turns`, on one agency after another.
-    fn network(
+    fn train_network(
         &self,
         agencies: &[usize],
-        parts: &[aside::Parts],
+        parts: &[validation::ValidationSplit],
         tests: &[&Dataset],
         in_turns: bool,
-    ) -> Result<Trained, SimulationError> {
-        let (network, data_spec) = (network_of(&self.job.model), &self.job.data);
+    ) -> Result<BaselineResult, SimulationError> {
+        let (network, data_spec) = (baseline_network(&self.job.model), &self.job.data);
         let model: &ModelSpec = &network;
         let (inputs, outputs) = (data_spec.input_width(), data_spec.output_width());
         let mut trainer = trainers::make(self.kind, (model, data_spec), &self.tables.assets)?;
         let data = self.data(agencies);
         let norm = exact_normalisation(&data);
-        let layout = ParameterLayout::of(model, inputs, outputs);
+        let layout = ParameterLayout::from_model(model, inputs, outputs);
         let initial = layout.initial_parameters(self.job.training.seed);
-        let recipe = Recipe::of(self.job, self.contest);
+        let recipe = Recipe::for_job(self.job, self.candidates);
         let (best, loss) = fit(trainer.as_mut(), (&data, parts), &norm, initial, recipe, in_turns)?;
         let measured = tests
             .iter()
             .map(|test| evaluate(trainer.as_mut(), &best, test, &all_rows(test), &norm));
-        Ok(Trained { name: name_of(model), measured: measured.collect::<Result<_, _>>()?, loss })
+        Ok(BaselineResult {
+            name: display_name(model),
+            evaluations: measured.collect::<Result<_, _>>()?,
+            loss,
+        })
     }
 
     /// Trains boosted trees, if they suit the data.
-    fn trees(
+    fn train_trees(
         &self,
         agencies: &[usize],
-        parts: &[aside::Parts],
+        parts: &[validation::ValidationSplit],
         tests: &[&Dataset],
-    ) -> Option<Trained> {
+    ) -> Option<BaselineResult> {
         let data = self.data(agencies);
-        let sources = |of: fn(&aside::Parts) -> &Vec<u32>| -> Vec<Source<'_>> {
+        let sources = |of: fn(&validation::ValidationSplit) -> &Vec<u32>| -> Vec<Source<'_>> {
             let records = data.iter().zip(parts);
             records.map(|(dataset, parts)| Source { dataset, rows: of(parts) }).collect()
         };
-        let (fitted, aside) = (sources(|parts| &parts.0), sources(|parts| &parts.1));
+        let (fitted, validation) = (sources(|parts| &parts.0), sources(|parts| &parts.1));
         let seed = self.job.training.seed;
         let learned = (&self.job.data, self.job.model.family().intervals());
-        let model = BoostedTrees::fit(learned, &fitted, &aside, seed)?;
+        let model = BoostedTrees::fit(learned, &fitted, &validation, seed)?;
         let measured = tests.iter().map(|test| model.evaluate(test, &all_rows(test))).collect();
-        Some(Trained { name: "boosted trees", measured, loss: model.loss() })
+        Some(BaselineResult { name: "boosted trees", evaluations: measured, loss: model.loss() })
     }
 }
 
@@ -251,9 +265,9 @@ mod tests {
         let tables = data.load(&job.agencies, &job.data).unwrap();
         let baselines = run(&job, &tables, TrainerKind::Reference, &|_, _| {}).unwrap();
         let tests = [&tables.test, &tables.test];
-        let best = (TrainerKind::Reference, Contest::Best);
+        let best = (TrainerKind::Reference, BaselineModels::Best);
         let again = train(&job, &tables, &[vec![3]], &tests, best).unwrap();
-        let auc = |all: &Compared| all[0].measured[0].auc.unwrap();
+        let auc = |all: &RankedBaselines| all[0].evaluations[0].auc.unwrap();
         assert_eq!(again[0].len(), 2);
         assert_eq!(again[0][1].auc, Some(auc(&baselines.silos[3].1)));
         let pooled = auc(&baselines.pooled);
@@ -266,7 +280,7 @@ mod tests {
             let auc = auc(silo);
             assert!(auc > 0.5 && auc < pooled, "{name}: {auc} against {pooled}");
         }
-        let turns = cyclic(&job, &tables, &[&tables.test], TrainerKind::Reference).unwrap();
+        let turns = train_cyclic(&job, &tables, &[&tables.test], TrainerKind::Reference).unwrap();
         let turns = turns[0].auc.unwrap();
         let mean = baselines.silos.iter().map(|(_, one)| auc(one)).sum::<f64>() / 5.0;
         assert!(turns > mean && turns < pooled + 0.02, "{turns} against {pooled} and {mean}");

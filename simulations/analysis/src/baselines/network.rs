@@ -14,8 +14,8 @@ use tributary_job::{JobSpec, Normalisation, ParameterLayout};
 use tributary_training::local::{self, LocalTraining, Optimiser, Source};
 use tributary_training::{Trainer, TrainerError, evaluate};
 
-use super::Contest;
-use super::aside::Parts;
+use super::BaselineModels;
+use super::validation::ValidationSplit;
 
 /// Records per step.
 const BATCH: usize = 256;
@@ -32,11 +32,11 @@ const MOMENTUM: f32 = 0.9;
 /// Learning rate for regression, which uses Adam because its steps do not grow with the unbounded residuals.
 const ADAM_RATE: f32 = 0.005;
 /// Maximum passes when a network is trained to convergence.
-const MOST_PASSES: u32 = 60;
+const MAX_CONVERGENCE_PASSES: u32 = 60;
 /// Number of times that training restores the best parameters and halves the learning rate before it stops.
 const HALVINGS: u32 = 5;
 /// Hyperparameters of a language model if the job does not configure local training.
-const LANGUAGE: LocalSpec = LocalSpec {
+const LANGUAGE_DEFAULTS: LocalSpec = LocalSpec {
     epochs: 1,
     batch_size: 32,
     learning_rate: 2e-3,
@@ -73,7 +73,7 @@ impl Passes {
         mut visit: impl FnMut(&mut dyn Trainer, u32, &[f32]) -> Result<(), SimulationError>,
     ) -> Result<Vec<f32>, SimulationError> {
         let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
-        let layout = ParameterLayout::of(&job.model, inputs, outputs);
+        let layout = ParameterLayout::from_model(&job.model, inputs, outputs);
         let mut parameters = layout.initial_parameters(job.training.seed);
         let rows: Vec<Vec<u32>> = data.iter().map(|data| all_rows(data)).collect();
         let sources = data.iter().zip(&rows).map(|(dataset, rows)| Source { dataset, rows });
@@ -100,48 +100,48 @@ pub(super) enum Recipe {
     /// Tabular classification, for a few passes.
     Table,
     /// Tabular classification, until a smaller learning rate no longer helps.
-    ToTheEnd,
+    ToConvergence,
     /// Tabular regression.
-    Numbers,
+    Regression,
     /// Text: an agency's local training, repeated for this many rounds.
     Language(LocalSpec, u32),
 }
 
 impl Recipe {
-    pub(super) fn of(job: &JobSpec, contest: Contest) -> Self {
+    pub(super) fn for_job(job: &JobSpec, candidates: BaselineModels) -> Self {
         match (job.data.text.is_some(), job.training.local) {
-            (false, _) if job.data.learns_numbers() => Self::Numbers,
-            (false, _) if contest == Contest::Best => Self::ToTheEnd,
+            (false, _) if job.data.learns_numbers() => Self::Regression,
+            (false, _) if candidates == BaselineModels::Best => Self::ToConvergence,
             (false, _) => Self::Table,
             (true, Some(local)) => Self::Language(local, job.training.rounds),
-            (true, None) => Self::Language(LANGUAGE, MAX_PASSES),
+            (true, None) => Self::Language(LANGUAGE_DEFAULTS, MAX_PASSES),
         }
     }
 
     fn passes(self) -> u32 {
         match self {
-            Self::Table | Self::Numbers => MAX_PASSES,
-            Self::ToTheEnd => MOST_PASSES,
+            Self::Table | Self::Regression => MAX_PASSES,
+            Self::ToConvergence => MAX_CONVERGENCE_PASSES,
             Self::Language(_, rounds) => rounds,
         }
     }
 
     /// Returns the hyperparameters of a pass over `records` records, after `stalled_passes` passes without improvement.
-    fn settings(self, (pass, vain): (u32, u32), records: usize) -> LocalTraining {
+    fn settings(self, (pass, stalled_passes): (u32, u32), records: usize) -> LocalTraining {
         let seed = u64::from(pass);
         match self {
-            Self::Table | Self::Numbers | Self::ToTheEnd => {
+            Self::Table | Self::Regression | Self::ToConvergence => {
                 let epochs = (MIN_STEPS * BATCH).div_ceil(records.max(1)).clamp(1, MIN_STEPS);
-                let falls = 1.0 + pass as f32 / 2.0;
+                let divisor = 1.0 + pass as f32 / 2.0;
                 let optimiser = match self {
-                    Self::Numbers => Optimiser::Adam { learning_rate: ADAM_RATE / falls },
+                    Self::Regression => Optimiser::Adam { learning_rate: ADAM_RATE / divisor },
                     // Adam fits the agency's own rare values closer, and does worse on other agencies' records.
-                    Self::ToTheEnd => {
-                        let learning_rate = LEARNING_RATE / 2f32.powi(vain as i32);
+                    Self::ToConvergence => {
+                        let learning_rate = LEARNING_RATE / 2f32.powi(stalled_passes as i32);
                         Optimiser::Sgd { learning_rate, momentum: MOMENTUM }
                     }
                     _ => {
-                        let learning_rate = LEARNING_RATE / falls;
+                        let learning_rate = LEARNING_RATE / divisor;
                         Optimiser::Sgd { learning_rate, momentum: MOMENTUM }
                     }
                 };
@@ -172,7 +172,7 @@ impl Recipe {
 /// validation loss, and that loss.
 pub(super) fn fit(
     trainer: &mut dyn Trainer,
-    (data, rows): (&[&Dataset], &[Parts]),
+    (data, rows): (&[&Dataset], &[ValidationSplit]),
     norm: &Normalisation,
     initial: Vec<f32>,
     recipe: Recipe,
@@ -184,26 +184,27 @@ pub(super) fn fit(
         .map(|(dataset, (fitted, _))| Source { dataset, rows: fitted })
         .collect();
     let records: usize = rows.iter().map(|(fitted, _)| fitted.len()).sum();
-    let to_the_end = matches!(recipe, Recipe::ToTheEnd);
+    let to_convergence = matches!(recipe, Recipe::ToConvergence);
     let (mut best, mut best_loss) = (initial.clone(), f64::INFINITY);
-    let (mut parameters, mut vain) = (initial, 0);
+    let (mut parameters, mut stalled_passes) = (initial, 0);
     for pass in 0..recipe.passes() {
         let turns = if in_turns { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
         for turn in turns {
             let own = turn.iter().map(|source| source.rows.len()).sum();
-            let settings = recipe.settings((pass, vain), if in_turns { own } else { records });
+            let settings =
+                recipe.settings((pass, stalled_passes), if in_turns { own } else { records });
             parameters = local::train(trainer, turn, norm, parameters, &settings)?;
         }
         let loss = validation_loss(trainer, &parameters, data, rows, norm)?;
         if loss < best_loss {
             (best, best_loss) = (parameters.clone(), loss);
-            vain = if to_the_end { vain } else { 0 };
+            stalled_passes = if to_convergence { stalled_passes } else { 0 };
         } else {
-            vain += 1;
-            if vain >= if to_the_end { HALVINGS } else { PATIENCE } {
+            stalled_passes += 1;
+            if stalled_passes >= if to_convergence { HALVINGS } else { PATIENCE } {
                 break;
             }
-            if to_the_end {
+            if to_convergence {
                 parameters.clone_from(&best);
             }
         }
@@ -215,15 +216,15 @@ fn validation_loss(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     data: &[&Dataset],
-    rows: &[Parts],
+    rows: &[ValidationSplit],
     norm: &Normalisation,
 ) -> Result<f64, TrainerError> {
     let (mut total, mut records) = (0.0, 0.0);
-    for (dataset, (_, aside)) in data.iter().zip(rows) {
-        let measured = evaluate(trainer, parameters, dataset, aside, norm)?;
+    for (dataset, (_, validation)) in data.iter().zip(rows) {
+        let measured = evaluate(trainer, parameters, dataset, validation, norm)?;
         if let Some(loss) = measured.log_loss {
-            total += loss * aside.len() as f64;
-            records += aside.len() as f64;
+            total += loss * validation.len() as f64;
+            records += validation.len() as f64;
         }
     }
     Ok(if records > 0.0 { total / records } else { f64::INFINITY })

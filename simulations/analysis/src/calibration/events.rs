@@ -40,7 +40,7 @@ pub(super) fn constant_loss(ends: &[f64], labels: &[f32]) -> Option<f64> {
     let intervals = Intervals::new(ends)?;
     let (mut events, mut exposure) = (vec![0.0_f64; ends.len()], vec![0.0; ends.len()]);
     for followed in labels.iter().filter_map(|label| intervals.follow_up(*label)) {
-        exposure.iter_mut().zip(followed.shares()).for_each(|(sum, share)| *sum += share);
+        exposure.iter_mut().zip(followed.exposures()).for_each(|(sum, share)| *sum += share);
         if let Some(count) = followed.event.and_then(|interval| events.get_mut(interval)) {
             *count += 1.0;
         }

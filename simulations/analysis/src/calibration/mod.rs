@@ -6,12 +6,12 @@ mod events;
 
 use tributary_data::Dataset;
 use tributary_job::evaluation::{
-    CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind, deviations,
+    CURVE_GROUPS, Calibration, Comparison, LossComparison, Mean, PredictionKind, z_score,
 };
 use tributary_job::spec::LabelValues;
 use tributary_job::{JobSpec, Normalisation};
 use tributary_training::Evaluation;
-use tributary_training::scoring::amounts::in_units;
+use tributary_training::scoring::amounts::to_label_units;
 
 use tributary_federation::tables::data::all_rows;
 
@@ -79,7 +79,8 @@ pub fn measure(
         }
         LabelValues::Number { .. } | LabelValues::Count { .. } => {
             let exposures = table.exposures(&rows);
-            let amounts = in_units(&table.label_scale(norm)?, predictions, exposures.as_deref());
+            let amounts =
+                to_label_units(&table.label_scale(norm)?, predictions, exposures.as_deref());
             let figures = comparer(Estimator::Amount).amounts(column.clone(), paired(amounts));
             let is_count = matches!(label.values, LabelValues::Count { .. });
             let kind = if is_count { PredictionKind::Count } else { PredictionKind::Number };
@@ -164,11 +165,12 @@ impl Comparer {
             }
             Estimator::Amount => {
                 let bias = mean_label() - predicted;
-                let residual = average(pairs, |(said, label)| (label - said - bias).powi(2));
+                let residual =
+                    average(pairs, |(prediction, label)| (label - prediction - bias).powi(2));
                 (mean_label(), residual * self.records_per_person / records)
             }
         };
-        Comparison { records, predicted, observed, margin: deviations(1) * variance.sqrt() }
+        Comparison { records, predicted, observed, margin: z_score(1) * variance.sqrt() }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use tributary_model_files::card::calibration::warnings;
-use tributary_training::scoring::amounts::Errors;
+use tributary_training::scoring::amounts::RegressionErrors;
 use tributary_training::scoring::metrics;
 
 use super::*;
@@ -40,7 +40,7 @@ fn measured(
     predictions: &[f32],
     loss: Option<f64>,
 ) -> Calibration {
-    let errors = Some(Errors { absolute: 0.0, explained: None, constant_loss: 1.0 });
+    let errors = Some(RegressionErrors { absolute: 0.0, explained: None, constant_loss: 1.0 });
     let evaluation = Evaluation { log_loss: loss, errors, ..Evaluation::default() };
     measure(job, (table, &Normalisation::identity(0)), predictions, &evaluation).unwrap()
 }

@@ -8,13 +8,13 @@ use tributary_job::spec::{DataSpec, FeatureSpec, ModelSpec, Scale, Transform};
 use super::Value;
 
 /// Maximum number of points on a column's curve.
-pub(super) const POINTS: usize = 20;
+pub(super) const MAX_POINTS: usize = 20;
 
 /// Maximum width of a block whose columns are individually meaningful. A wider block is an image or a signal.
-const WIDEST_BLOCK: u32 = 64;
+const MAX_BLOCK_WIDTH: u32 = 64;
 
 /// Maximum decimal places tried when recovering a number.
-const MOST_DECIMALS: i32 = 9;
+const MAX_DECIMALS: i32 = 9;
 
 /// A column.
 pub(super) struct Column<'a> {
@@ -22,7 +22,7 @@ pub(super) struct Column<'a> {
     /// The column's range within a row's model inputs.
     pub(super) inputs: Range<usize>,
     /// The column's index in the dataset.
-    pub(super) place: usize,
+    pub(super) index: usize,
     kind: Kind<'a>,
 }
 
@@ -35,7 +35,7 @@ enum Kind<'a> {
 
 /// Returns the model's feature columns, or `None` for text, images and unlabelled data.
 pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<Column<'a>>> {
-    let is_wide = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { count, .. } if *count > WIDEST_BLOCK);
+    let is_wide = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { count, .. } if *count > MAX_BLOCK_WIDTH);
     let is_image = matches!(model, ModelSpec::Cnn(_)) || spec.features.iter().any(is_wide);
     if is_image || spec.text.is_some() || !spec.has_label() || spec.features.is_empty() {
         return None;
@@ -55,7 +55,7 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
                 FeatureSpec::Category { values, .. } => (Kind::Category(values), values.len()),
             };
             let (name, inputs, place) = (name.into_owned(), start..start + width, columns.len());
-            columns.push(Column { name, inputs, place, kind });
+            columns.push(Column { name, inputs, index: place, kind });
             start += width;
         }
     }
@@ -66,12 +66,12 @@ impl Column<'_> {
     /// Returns the values at which the effect is measured, each with the index in `rows` of a row that has it. Missing
     /// cells are skipped.
     pub(super) fn values(&self, table: &Columns<'_>, rows: &[u32]) -> Vec<(Value, usize)> {
-        let cells = rows.iter().enumerate().map(|(at, row)| (table.cell(*row, self.place), at));
+        let cells = rows.iter().enumerate().map(|(at, row)| (table.cell(*row, self.index), at));
         let cells: Vec<_> = cells.filter(|(cell, _)| !cell.is_nan()).collect();
         match &self.kind {
             Kind::Number(bounds, scale) => {
-                let value = |(cell, at)| (Value::Number(written(scale, *bounds, cell)), at);
-                spread(cells).into_iter().map(value).collect()
+                let value = |(cell, at)| (Value::Number(recover_number(scale, *bounds, cell)), at);
+                grid_points(cells).into_iter().map(value).collect()
             }
             Kind::Category(values) => most_frequent(values, &cells),
         }
@@ -79,20 +79,20 @@ impl Column<'_> {
 }
 
 /// Returns all distinct cells if there are few, and otherwise quantiles.
-fn spread(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
+fn grid_points(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
     let distinct = |mut cells: Vec<(f32, usize)>| {
         cells.dedup_by(|a, b| a.0 == b.0);
         cells
     };
     cells.sort_by(|a, b| a.0.total_cmp(&b.0));
     let all = distinct(cells.clone());
-    if all.len() <= POINTS {
+    if all.len() <= MAX_POINTS {
         return all;
     }
     // The middle of each twentieth: outliers would stretch the axis.
     let quantiles = |cells: &[(f32, usize)]| {
-        let at = |part: usize| cells.get((2 * part + 1) * cells.len() / (2 * POINTS)).copied();
-        distinct((0..POINTS).filter_map(at).collect())
+        let at = |part: usize| cells.get((2 * part + 1) * cells.len() / (2 * MAX_POINTS)).copied();
+        distinct((0..MAX_POINTS).filter_map(at).collect())
     };
     let found = quantiles(&cells);
     // Where nearly all rows have the same number, the others still have an effect.
@@ -109,19 +109,19 @@ fn most_frequent(values: &[String], cells: &[(f32, usize)]) -> Vec<(Value, usize
         }
     }
     found.sort_by_key(|(count, ..)| std::cmp::Reverse(*count));
-    found.truncate(POINTS);
+    found.truncate(MAX_POINTS);
     found.into_iter().map(|(_, at, value)| (Value::Category(value.clone()), at)).collect()
 }
 
 /// Returns the shortest decimal that scales to `cell`, which is most likely the table's original value.
-fn written(scale: &Scale, (min, max): (f64, f64), cell: f32) -> f64 {
-    let exact = f64::from(scale.least(cell)).clamp(min, max);
-    let rounded = (0..=MOST_DECIMALS).map(|decimals| {
+fn recover_number(scale: &Scale, (min, max): (f64, f64), cell: f32) -> f64 {
+    let exact = f64::from(scale.min_value_for(cell)).clamp(min, max);
+    let rounded = (0..=MAX_DECIMALS).map(|decimals| {
         let power = 10_f64.powi(decimals);
         // Adding 0.0 normalises negative zero.
         (exact * power).round() / power + 0.0
     });
-    let mut fits = rounded.filter(|value| scale.holds(*value) && scale.apply(*value) == cell);
+    let mut fits = rounded.filter(|value| scale.contains(*value) && scale.apply(*value) == cell);
     fits.next().unwrap_or(exact)
 }
 
@@ -137,7 +137,7 @@ mod tests {
             ((0.0, 1e6), Transform::Log1p, [0.0, 3.5, 1234.0, 1e6]),
         ] {
             let scale = Scale::new(bounds, transform, true).unwrap();
-            let back = numbers.map(|number| written(&scale, bounds, scale.apply(number)));
+            let back = numbers.map(|number| recover_number(&scale, bounds, scale.apply(number)));
             assert_eq!(back, numbers);
         }
     }
@@ -146,11 +146,11 @@ mod tests {
     fn few_numbers_are_all_there_and_of_many_the_quantiles() {
         let of = |cells: Vec<f32>| {
             let cells = cells.into_iter().enumerate().map(|(at, cell)| (cell, at)).collect();
-            spread(cells).into_iter().map(|(cell, _)| cell).collect::<Vec<f32>>()
+            grid_points(cells).into_iter().map(|(cell, _)| cell).collect::<Vec<f32>>()
         };
         assert_eq!(of(vec![3.0, 1.0, 3.0, 2.0]), [1.0, 2.0, 3.0]);
         let many = of((0..1000).map(|n| n as f32).collect());
-        assert_eq!((many.len(), many[0], many[19]), (POINTS, 25.0, 975.0));
+        assert_eq!((many.len(), many[0], many[19]), (MAX_POINTS, 25.0, 975.0));
         let rare = of((0..1000).map(|n| if n < 970 { 0.0 } else { n as f32 }).collect());
         assert!(rare.len() > 10, "{rare:?}");
     }

@@ -16,28 +16,28 @@ use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
 use tributary_training::trees::ForestProbe;
 use tributary_training::{Trainer, TrainerError};
 
-use column::{Column, POINTS, columns};
+use column::{Column, MAX_POINTS, columns};
 use predictor::{ForestPredictor, InputPredictor, Predictor};
 use sample::Sample;
 use tributary_federation::draws::{shuffle, stream};
 
 /// Maximum number of sampled rows.
-const ROWS: usize = 2000;
+const MAX_ROWS: usize = 2000;
 
 /// Minimum number of rows for a meaningful mean.
-const FEWEST_ROWS: usize = 100;
+const MIN_ROWS: usize = 100;
 
 /// Multiplications allowed for all predictions: 2 seconds at the measured 20 billion per second of one core.
-const EFFORT: f64 = 4e10;
+const MAX_MULTIPLICATIONS: f64 = 4e10;
 
 /// Approximate cost of traversing one tree level, in multiplications.
-const LEVEL: usize = 16;
+const TREE_LEVEL_COST: usize = 16;
 
 /// Columns whose effect is measured: the most important ones.
-const CURVES: usize = 10;
+const MAX_CURVES: usize = 10;
 
 /// Classes whose probabilities are shown: the most frequent ones.
-const CLASSES: usize = 3;
+const MAX_CLASSES: usize = 3;
 
 /// Seed for row sampling and permutations.
 const SEED: u64 = 1;
@@ -111,10 +111,10 @@ pub fn measure(
     norm: &Normalisation,
 ) -> Result<Option<Effects>, TrainerError> {
     let Some(columns) = columns(model, spec) else { return Ok(None) };
-    let Some(most) = affordable(model, models, columns.len()) else { return Ok(None) };
+    let Some(max_rows) = affordable_rows(model, models, columns.len()) else { return Ok(None) };
     let mut rows: Vec<u32> = (0..table.len() as u32).collect();
     shuffle(&mut rows, &mut stream(SEED, "rows for effects", &[]));
-    rows.truncate(most);
+    rows.truncate(max_rows);
     let sample = Sample::new(table, rows, norm);
     if let (ModelSpec::Trees(trees), [parameters]) = (model, models) {
         let probe = ForestProbe::new((trees, spec), parameters, table, sample.rows())?;
@@ -147,7 +147,7 @@ fn measure_with(
     let answers = answers(spec, sample.labels());
     let shown: Vec<usize> = answers.iter().map(|(output, _)| *output).collect();
     let mut curves = Vec::new();
-    for (column, _) in found.iter().take(CURVES) {
+    for (column, _) in found.iter().take(MAX_CURVES) {
         let (values, sources): (Vec<_>, Vec<_>) =
             column.values(&table.columns(), sample.rows()).into_iter().unzip();
         let points = values.into_iter().zip(predictor.means(column, &sources, &shown)?);
@@ -172,15 +172,15 @@ fn measure_with(
 }
 
 /// Returns the number of rows that can be analysed in a few seconds, or `None` if that is too few.
-fn affordable(model: &ModelSpec, models: &[Vec<f32>], columns: usize) -> Option<usize> {
-    let each = match model {
+fn affordable_rows(model: &ModelSpec, models: &[Vec<f32>], columns: usize) -> Option<usize> {
+    let cost_per_row = match model {
         // A row follows a single path through each tree.
-        ModelSpec::Trees(trees) => trees.trees as usize * trees.depth as usize * LEVEL,
+        ModelSpec::Trees(trees) => trees.trees as usize * trees.depth as usize * TREE_LEVEL_COST,
         _ => models.first().map_or(0, Vec::len),
     };
-    let answers = (columns + CURVES * POINTS) * models.len();
-    let rows = EFFORT / (each.max(1) as f64 * answers.max(1) as f64);
-    (rows >= FEWEST_ROWS as f64).then_some(ROWS.min(rows as usize))
+    let answers = (columns + MAX_CURVES * MAX_POINTS) * models.len();
+    let rows = MAX_MULTIPLICATIONS / (cost_per_row.max(1) as f64 * answers.max(1) as f64);
+    (rows >= MIN_ROWS as f64).then_some(MAX_ROWS.min(rows as usize))
 }
 
 /// Returns the index and name of each output to show.
@@ -198,7 +198,7 @@ fn answers(spec: &DataSpec, labels: &[f32]) -> Vec<(usize, String)> {
             let mut all: Vec<_> = classes.iter().enumerate().collect();
             all.sort_by_cached_key(|(class, _)| std::cmp::Reverse(records(*class)));
             let name = |(class, name)| (class, format!("probability that {column} is {name}"));
-            all.into_iter().take(CLASSES).map(name).collect()
+            all.into_iter().take(MAX_CLASSES).map(name).collect()
         }
         LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
             vec![(0, column.clone())]

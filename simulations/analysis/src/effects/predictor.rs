@@ -120,7 +120,7 @@ impl Predictor for InputPredictor<'_> {
 impl Predictor for ForestPredictor<'_> {
     fn loss(&mut self, permutation: Option<Permutation<'_>>) -> Result<f64, TrainerError> {
         let outputs = match permutation {
-            Some((column, sources)) => self.probe.permuted(column.place, sources),
+            Some((column, sources)) => self.probe.permuted(column.index, sources),
             None => self.probe.unchanged(),
         };
         Ok(match self.probe.event_loss(&outputs, self.sample.labels()) {
@@ -136,6 +136,6 @@ impl Predictor for ForestPredictor<'_> {
         outputs: &[usize],
     ) -> Result<Vec<Vec<f64>>, TrainerError> {
         let means = |raw| self.sample.means(&self.probe.predictions(raw), outputs);
-        Ok(self.probe.with_each_value(column.place, sources).map(means).collect())
+        Ok(self.probe.with_each_value(column.index, sources).map(means).collect())
     }
 }

@@ -2,7 +2,7 @@
 
 use tributary_data::Dataset;
 use tributary_job::{LabelScale, Normalisation};
-use tributary_training::scoring::amounts::in_units;
+use tributary_training::scoring::amounts::to_label_units;
 use tributary_training::scoring::metrics;
 
 /// A sample of table rows with their labels.
@@ -52,9 +52,10 @@ impl Sample {
     pub(super) fn loss(&self, predictions: &[f32]) -> f64 {
         let loss = match (&self.scale, self.width(predictions)) {
             (Some(scale), _) => {
-                let said = in_units(scale, predictions, self.exposures.as_deref());
-                let losses = said.iter().zip(&self.labels);
-                let losses = losses.map(|(said, label)| scale.miss(*said, f64::from(*label)).loss);
+                let predicted = to_label_units(scale, predictions, self.exposures.as_deref());
+                let losses = predicted.iter().zip(&self.labels);
+                let losses = losses
+                    .map(|(predicted, label)| scale.error(*predicted, f64::from(*label)).loss);
                 Some(losses.sum::<f64>() / self.len() as f64)
             }
             (None, 1) => metrics::log_loss(predictions, &self.labels),
@@ -66,7 +67,9 @@ impl Sample {
     /// The means of the chosen outputs of predictions, in the label's unit.
     pub(super) fn means(&self, predictions: &[f32], outputs: &[usize]) -> Vec<f64> {
         let sum = |output: &usize| match &self.scale {
-            Some(scale) => in_units(scale, predictions, self.exposures.as_deref()).iter().sum(),
+            Some(scale) => {
+                to_label_units(scale, predictions, self.exposures.as_deref()).iter().sum()
+            }
             None => {
                 let column = predictions.iter().skip(*output).step_by(self.width(predictions));
                 column.copied().map(f64::from).sum::<f64>()

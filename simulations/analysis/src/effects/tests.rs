@@ -29,7 +29,7 @@ fn table(label: impl Fn(f64, bool) -> f64) -> String {
 }
 
 /// Trains a linear model on the table `text` and returns its feature effects.
-fn measured(label: LabelSpec, text: &str) -> Effects {
+fn linear_effects(label: LabelSpec, text: &str) -> Effects {
     let values = ["west", "south", "north", "east"].map(str::to_owned).to_vec();
     let features = vec![
         FeatureSpec::numeric("noise", 0.0, 1000.0, Transform::Identity),
@@ -44,7 +44,7 @@ fn measured(label: LabelSpec, text: &str) -> Effects {
     let mut trainer = trainer.unwrap();
     let (rows, mut inputs) = ((0..table.len() as u32).collect::<Vec<_>>(), Vec::new());
     table.features(&rows, &norm, &mut inputs);
-    let labels = table.learned(&rows, &norm);
+    let labels = table.training_targets(&rows, &norm);
     let batch = Batch::new(Rows::new(&inputs, table.input_width()).unwrap(), &labels).unwrap();
     let mut parameters = vec![0.0_f32; trainer.dimension()];
     for _ in 0..400 {
@@ -68,7 +68,7 @@ fn assert_order(effects: &Effects) {
 }
 
 /// Returns the partial dependence on the hour.
-fn over_hours(effects: &Effects) -> Vec<(f64, f64)> {
+fn hour_curve(effects: &Effects) -> Vec<(f64, f64)> {
     let points = effects.curves[0].points.iter().map(|point| match point.value {
         Value::Number(hour) => (hour, point.means[0]),
         Value::Category(_) => panic!("hours are numbers"),
@@ -77,7 +77,7 @@ fn over_hours(effects: &Effects) -> Vec<(f64, f64)> {
 }
 
 /// Returns the mean prediction for a city.
-fn of_city(effects: &Effects, name: &str) -> f64 {
+fn city_mean(effects: &Effects, name: &str) -> f64 {
     let city = effects.curves.iter().find(|curve| curve.column == "city").unwrap();
     let is_it = |point: &&Point| point.value == Value::Category(name.to_owned());
     city.points.iter().find(is_it).unwrap().means[0]
@@ -87,15 +87,15 @@ fn of_city(effects: &Effects, name: &str) -> f64 {
 fn a_column_that_decides_comes_before_noise_and_its_curve_rises() {
     let late =
         |hour: f64, north: bool| f64::from(u8::from(hour + if north { 4.0 } else { 0.0 } > 13.0));
-    let effects = measured(LabelSpec::binary("y", "1", "0"), &table(late));
+    let effects = linear_effects(LabelSpec::binary("y", "1", "0"), &table(late));
     assert_order(&effects);
     assert_eq!((effects.rows, &effects.answers[0][..]), (1000, "probability that y is 1"));
-    let hours = over_hours(&effects);
-    assert_eq!(hours.len(), POINTS);
+    let hours = hour_curve(&effects);
+    assert_eq!(hours.len(), MAX_POINTS);
     assert!(hours.iter().all(|(hour, _)| hour.fract() == 0.0), "{hours:?}");
     assert!(hours.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 < pair[1].1));
-    assert!(hours[0].1 < 0.1 && hours[POINTS - 1].1 > 0.9, "{hours:?}");
-    assert!(of_city(&effects, "north") > of_city(&effects, "east") + 0.05);
+    assert!(hours[0].1 < 0.1 && hours[MAX_POINTS - 1].1 > 0.9, "{hours:?}");
+    assert!(city_mean(&effects, "north") > city_mean(&effects, "east") + 0.05);
     // No row has this category value.
     assert!(
         effects
@@ -109,13 +109,13 @@ fn a_column_that_decides_comes_before_noise_and_its_curve_rises() {
 #[test]
 fn numbers_are_told_in_their_own_unit() {
     let price = |hour: f64, north: bool| 900.0 - 30.0 * hour + if north { 50.0 } else { 0.0 };
-    let effects = measured(LabelSpec::number("y", 0.0, 2000.0), &table(price));
+    let effects = linear_effects(LabelSpec::number("y", 0.0, 2000.0), &table(price));
     assert_order(&effects);
-    let hours = over_hours(&effects);
-    let (first, last) = (hours[0], hours[POINTS - 1]);
+    let hours = hour_curve(&effects);
+    let (first, last) = (hours[0], hours[MAX_POINTS - 1]);
     let slope = (last.1 - first.1) / (last.0 - first.0);
     assert!((slope + 30.0).abs() < 3.0, "{hours:?}");
-    assert!((of_city(&effects, "north") - of_city(&effects, "west") - 50.0).abs() < 10.0);
+    assert!((city_mean(&effects, "north") - city_mean(&effects, "west") - 50.0).abs() < 10.0);
 }
 
 #[test]
@@ -128,8 +128,8 @@ fn images_texts_and_models_that_are_too_large_have_none() {
     let model = ModelSpec::Mlp(Mlp { hidden: Vec::new() });
     assert_eq!(columns(&model, &block(64)).map(|all| all.len()), Some(64));
     assert!(columns(&model, &block(65)).is_none());
-    assert_eq!(affordable(&model, &[vec![0.0; 1000]], 10), Some(ROWS));
-    assert_eq!(affordable(&model, &[vec![0.0; 10_000_000]], 10), None);
+    assert_eq!(affordable_rows(&model, &[vec![0.0; 1000]], 10), Some(MAX_ROWS));
+    assert_eq!(affordable_rows(&model, &[vec![0.0; 10_000_000]], 10), None);
 }
 
 /// Trains trees on [`table`] with the defaults of a privacy section. Returns the job, its final state and the table.
@@ -153,11 +153,11 @@ fn trained_trees(
         std::fs::create_dir(dir.path().join(agency)).unwrap();
         std::fs::write(data.train(agency), text).unwrap();
     }
-    job.settle(&declared);
+    job.resolve_defaults(&declared);
     let (trainer, conditions) = (TrainerKind::Reference, &Default::default());
     let setup = Setup { job: &job, data: &data, declared: &declared, trainer, seed: 1, conditions };
     let evidence = run(&setup, &mut |_| ()).unwrap().evidence.write(&dir.path().join("run"));
-    let state = Replay::of(&evidence.unwrap()).unwrap().released();
+    let state = Replay::verify(&evidence.unwrap()).unwrap().released();
     let table = Dataset::read_csv(text.as_bytes(), &job.data).unwrap();
     (job, state, table)
 }

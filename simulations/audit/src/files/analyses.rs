@@ -5,7 +5,7 @@
 
 use clap::Parser;
 use tributary_data::query::read_analysis_table;
-use tributary_data::source::{CsvForm, CsvTable};
+use tributary_data::source::{CsvDialect, CsvTable};
 use tributary_dp::SecretRng;
 use tributary_federation::error::SimulationError;
 use tributary_job::analyses::Table;
@@ -15,7 +15,7 @@ use tributary_statistics::{
     AnalysisQuestion, Options, RegressArgs, Request, SurvivalArgs, SynthesizeArgs, Table1Args,
 };
 
-use super::{LEAST, Pooled};
+use super::{MIN_PLANTED_SHIFT, PooledVariance};
 use crate::mechanism::Seed;
 use crate::moments::Moments;
 use crate::records::norm;
@@ -77,7 +77,7 @@ pub fn add_planted_analyses(
         let unit = if has_persons { ".person" } else { "" };
         jobs.extend(analyses.map(|(name, spec)| (format!("planted.analysis.{name}{unit}"), spec)));
     }
-    let (mut checks, mut noise) = (Vec::new(), Pooled::default());
+    let (mut checks, mut noise) = (Vec::new(), PooledVariance::default());
     for (index, (name, spec)) in jobs.iter().enumerate() {
         progress("planted rows in analyses", index as u64, jobs.len() as u64);
         let rows_per_unit = if spec.person_column().is_some() { RECORDS_PER_PERSON + 1 } else { 1 };
@@ -85,7 +85,7 @@ pub fn add_planted_analyses(
             Seed { audit: report.seed, check: STREAM + index as u32, world: 0, round: 0, node: 0 };
         let largest = largest_move(spec, rows_per_unit, seed, &mut noise)?;
         let what = "largest L2 distance that one unit makes in any round, over the sensitivity";
-        checks.push(Check::within(name, largest, Some(LEAST), Some(1.0), what));
+        checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), what));
     }
     checks.push(Check { name: "planted.analysis.noise".to_owned(), ..noise.check() });
     report.passed &= checks.iter().all(|check| check.verdict != Verdict::Fail);
@@ -119,7 +119,7 @@ fn compile<R: clap::Args + Request>(
     let sizes = names.iter().map(|name| (name.clone(), u64::from(ROWS))).collect();
     let (schema, _) = question.schema(&columns, sizes).map_err(SimulationError::settings)?;
     let (query, _) = question.compile(&columns, &schema).map_err(SimulationError::settings)?;
-    JobSpec::question(query, "table", &names, DELTA).map_err(SimulationError::settings)
+    JobSpec::from_query(query, "table", &names, DELTA).map_err(SimulationError::settings)
 }
 
 /// Runs all rounds, and returns the largest distance over the sensitivity that so many copies of an extreme row make.
@@ -127,7 +127,7 @@ fn largest_move(
     spec: &JobSpec,
     copies: usize,
     seed: Seed,
-    noise: &mut Pooled,
+    noise: &mut PooledVariance,
 ) -> Result<f64, SimulationError> {
     let declared = [u64::from(ROWS); AGENCIES as usize];
     let plan = Plan::expected(spec, &declared, false).map_err(SimulationError::settings)?;
@@ -190,10 +190,12 @@ fn read(spec: &JobSpec, planted: &str) -> Result<Table, SimulationError> {
     let half = |rows: std::ops::Range<u32>| rows.map(line).collect::<String>();
     let text =
         format!("id,x,g,y,visits,time,w\n{}{planted}{}", half(0..ROWS / 2), half(ROWS / 2..ROWS));
-    let query =
-        spec.query.as_ref().ok_or_else(|| SimulationError::settings("the job contains no query"))?;
+    let query = spec
+        .query
+        .as_ref()
+        .ok_or_else(|| SimulationError::settings("the job contains no query"))?;
     let mut rng = SecretRng::danger_deterministic([0; 32]);
-    let table = CsvTable::written(text.as_bytes(), CsvForm::default(), None);
+    let table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None);
     let read = table.and_then(|mut table| read_analysis_table(&mut table, query, &mut rng));
     read.map(|(table, _)| table).map_err(|error| SimulationError::Data(error.to_string()))
 }
@@ -206,8 +208,9 @@ mod tests {
     fn a_row_that_counts_twice_is_caught() {
         let spec = compile::<RegressArgs>(&["visits ~ x + g"], false).unwrap();
         let seed = Seed { audit: 1, check: STREAM, world: 0, round: 0, node: 0 };
-        let moved = |copies| largest_move(&spec, copies, seed, &mut Pooled::default()).unwrap();
-        assert!((LEAST..=1.0).contains(&moved(1)), "{}", moved(1));
+        let moved =
+            |copies| largest_move(&spec, copies, seed, &mut PooledVariance::default()).unwrap();
+        assert!((MIN_PLANTED_SHIFT..=1.0).contains(&moved(1)), "{}", moved(1));
         assert!(moved(2) > 1.0, "{}", moved(2));
     }
 }

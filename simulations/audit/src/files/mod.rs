@@ -29,11 +29,11 @@ use super::{Effort, SIGNIFICANCE_PER_CHECK};
 
 /// Fraction of the sensitivity above which a unit counts as included in a release. Rounding differences under the same
 /// seed are smaller.
-const NOTED: f64 = 0.05;
+const DETECTION_THRESHOLD: f64 = 0.05;
 
 /// Minimum fraction of the sensitivity that the most influential planted unit must reach. A smaller shift means that
 /// planting failed.
-const LEAST: f64 = 0.3;
+const MIN_PLANTED_SHIFT: f64 = 0.3;
 
 /// First seed stream of these checks. The audit's other checks use lower numbers.
 const STREAM: u32 = 1000;
@@ -50,7 +50,7 @@ impl Files {
     fn new() -> Result<Self, SimulationError> {
         let folder = tempfile::tempdir().map_err(|e| SimulationError::Data(e.to_string()))?;
         let mut files = Self { folder, mapping: String::new(), written: 0 };
-        let path = files.write(&table::without())?;
+        let path = files.write(&table::base_table())?;
         let records = Records::new(path, Source::default(), None).map_err(SimulationError::Data)?;
         files.mapping =
             records.register().map_err(|e| SimulationError::Data(e.to_string()))?.stored;
@@ -77,15 +77,15 @@ pub fn add_planted(
     progress: &mut dyn FnMut(&str, u64, u64),
 ) -> Result<(), SimulationError> {
     let mut files = Files::new()?;
-    let without = files.write(&table::without())?;
+    let without = files.write(&table::base_table())?;
     let mut planted = [Vec::new(), Vec::new()];
     for (persons, paths) in [false, true].into_iter().zip(&mut planted) {
-        for bytes in table::with_somebody(persons) {
+        for bytes in table::neighbouring_tables(persons) {
             paths.push(files.write(&bytes)?);
         }
     }
     let tasks = tasks::all(&without, &files.mapping)?;
-    let (mut checks, mut noise, mut in_both) = (Vec::new(), Pooled::default(), 0);
+    let (mut checks, mut noise, mut in_both) = (Vec::new(), PooledVariance::default(), 0);
     // For each planted row and person: whether it moved a release on held-out data, and one on training data.
     let mut seen = planted.each_ref().map(|paths| vec![[false; 2]; paths.len()]);
     for (at, task) in tasks.iter().enumerate() {
@@ -103,25 +103,25 @@ pub fn add_planted(
         };
         let before = vector(&without, 0)?;
         let (sensitivity, mut largest) = (task.release().sensitivity, 0.0_f64);
-        let of_units = usize::from(task.persons);
-        for (unit, file) in planted[of_units].iter().enumerate() {
+        let unit_kind = usize::from(task.protects_persons);
+        for (unit, file) in planted[unit_kind].iter().enumerate() {
             // The noise is the same, and cancels.
             let after = vector(file, 0)?;
             let moved: Vec<f64> = after.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
             let moved = norm(&moved) / sensitivity;
             largest = largest.max(moved);
             if let Some(part) = task.part() {
-                seen[of_units][unit][part] |= moved > NOTED;
+                seen[unit_kind][unit][part] |= moved > DETECTION_THRESHOLD;
             }
         }
-        let what = match task.persons {
+        let what = match task.protects_persons {
             true => {
                 "largest L2 distance that a person with several rows makes, over the sensitivity"
             }
             false => "largest L2 distance that one row makes, over the sensitivity",
         };
         let name = format!("planted.{}", task.name);
-        checks.push(Check::within(name, largest, Some(LEAST), Some(1.0), what));
+        checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), what));
         let mut moments = Moments::default();
         for round in 0..effort.sensitivity {
             moments.add(&vector(&without, round)?);
@@ -148,12 +148,12 @@ pub fn add_planted(
 
 /// The ratio of measured to planned noise variance, pooled over several releases.
 #[derive(Default)]
-struct Pooled {
+struct PooledVariance {
     ratio: f64,
     freedom: f64,
 }
 
-impl Pooled {
+impl PooledVariance {
     fn add(&mut self, moments: &Moments, planned: f64) {
         let (variance, freedom) = moments.variance();
         if freedom > 0.0 {
@@ -163,13 +163,13 @@ impl Pooled {
     }
 
     fn check(&self) -> Check {
-        let stray = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / self.freedom).sqrt();
+        let tolerance = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / self.freedom).sqrt();
         Check::within(
             "planted.noise",
             (self.ratio / self.freedom).sqrt(),
-            Some((1.0 - stray).max(0.0).sqrt()),
+            Some((1.0 - tolerance).max(0.0).sqrt()),
             // Rounding adds next to nothing.
-            Some((1.01 + stray).sqrt()),
+            Some((1.01 + tolerance).sqrt()),
             "standard deviation of an agency's noise share over the plan's, in all of these releases",
         )
     }

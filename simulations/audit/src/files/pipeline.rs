@@ -11,7 +11,7 @@ use tributary_job::OperationPlan;
 use tributary_training::ReferenceTrainer;
 
 use super::super::mechanism::{NodePipeline, Seed};
-use super::super::mutants::{Broken, Mutant};
+use super::super::mutants::{Mutant, MutantPipeline};
 use super::tasks::{Task, Work};
 
 /// One agency's inputs to one release.
@@ -53,39 +53,39 @@ fn vector(
     let records = Records::new(call.file.to_owned(), Source::default(), mapping);
     let (records, key) = (records.map_err(SimulationError::Data)?, call.seed.key());
     let lanes = match work {
-        Work::Question(question) => {
+        Work::Query(question) => {
             let grid = call.task.release().grid();
             let grid = grid.ok_or_else(|| SimulationError::Data("no question".to_owned()))?;
             let mut rng = SecretRng::danger_deterministic(key);
-            let counted = records.count(question, &[], grid, &mut rng)?;
-            audit::answer(operation, &counted.sums, call.noise, key)
+            let counted = records.compute_sums(question, &[], grid, &mut rng)?;
+            audit::answer_vector(operation, &counted.sums, call.noise, key)
         }
         Work::Round { job, state } => {
             let spec = job.spec();
             let (data, _) = records.load(&spec.data, &Assets::none())?;
             let mut trainer = ReferenceTrainer::new(&spec.model, spec.data.input_width(), 1);
             let noise = operation.release().map(|_| call.noise);
-            audit::vector_of((job, 0), operation, &data, &mut trainer, state, noise, key)
+            audit::vector_for_agency((job, 0), operation, &data, &mut trainer, state, noise, key)
         }
     };
     Ok(operation.from_lanes(&lanes.map_err(|error| SimulationError::Trainer(error.to_string()))?))
 }
 
-impl FilePipeline for Broken {
+impl FilePipeline for MutantPipeline {
     fn file_vector(&mut self, call: &FileCall<'_>) -> Result<Vec<i64>, SimulationError> {
         let Task { operation, work, .. } = call.task;
         let rewritten = |rewrite: fn(&[u8]) -> Vec<u8>| {
-            let file = rewritten(call.file, rewrite)?;
+            let file = write_modified_copy(call.file, rewrite)?;
             vector(&FileCall { file: &file, ..*call }, operation, work)
         };
         match self.mutant() {
-            Mutant::RowsSwallowed => rewritten(up_to_an_open_mark),
-            Mutant::MissingFilled => rewritten(filled_from_above),
+            Mutant::RowsSwallowed => rewritten(truncate_at_open_quote),
+            Mutant::MissingFilled => rewritten(forward_fill),
             Mutant::PersonsUnbounded => match work {
-                Work::Question(question) if question.person.is_some() => {
+                Work::Query(question) if question.person.is_some() => {
                     let mut question = question.clone();
                     question.person.iter_mut().for_each(|person| person.records = 1000);
-                    vector(call, operation, &Work::Question(question))
+                    vector(call, operation, &Work::Query(question))
                 }
                 _ => vector(call, operation, work),
             },
@@ -103,7 +103,10 @@ impl FilePipeline for Broken {
 }
 
 /// Writes a modified copy beside `file` and returns its path.
-fn rewritten(file: &Path, rewrite: fn(&[u8]) -> Vec<u8>) -> Result<PathBuf, SimulationError> {
+fn write_modified_copy(
+    file: &Path,
+    rewrite: fn(&[u8]) -> Vec<u8>,
+) -> Result<PathBuf, SimulationError> {
     let failed = |e: std::io::Error| SimulationError::Data(e.to_string());
     let copy = file.with_extension("changed.csv");
     std::fs::write(&copy, rewrite(&std::fs::read(file).map_err(failed)?)).map_err(failed)?;
@@ -111,13 +114,13 @@ fn rewritten(file: &Path, rewrite: fn(&[u8]) -> Vec<u8>) -> Result<PathBuf, Simu
 }
 
 /// Drops everything from the first line with an unclosed quotation mark.
-fn up_to_an_open_mark(bytes: &[u8]) -> Vec<u8> {
+fn truncate_at_open_quote(bytes: &[u8]) -> Vec<u8> {
     let is_whole = |line: &&[u8]| line.iter().filter(|byte| **byte == b'"').count() % 2 == 0;
     bytes.split_inclusive(|byte| *byte == b'\n').take_while(is_whole).flatten().copied().collect()
 }
 
 /// Fills each missing number from the row above.
-fn filled_from_above(bytes: &[u8]) -> Vec<u8> {
+fn forward_fill(bytes: &[u8]) -> Vec<u8> {
     const NUMBER: usize = 2;
     let mut last: Vec<u8> = Vec::new();
     let mut out = Vec::with_capacity(bytes.len());

@@ -6,10 +6,10 @@
 const ROWS: usize = 240;
 
 /// Index of a row in the middle whose number is missing.
-const BEFORE_A_GAP: usize = 125;
+const MISSING_VALUE_ROW: usize = 125;
 
 /// Rows of a planted person, which exceed the per-person limit.
-const OF_A_PERSON: usize = 7;
+const PLANTED_PERSON_ROWS: usize = 7;
 
 const HEADER: &[u8] = b"who,sex,x,ward,y\n";
 
@@ -33,22 +33,22 @@ const PLANTED: [&[u8]; 14] = [
 
 /// Returns the table without planted rows. Women and men differ in `x`, which predicts the label, so a model treats
 /// them differently.
-pub(super) fn without() -> Vec<u8> {
-    written(&[], 0)
+pub(super) fn base_table() -> Vec<u8> {
+    render_table(&[], 0)
 }
 
 /// Returns the neighbouring tables, each with one extra row or, with `persons`, one extra person.
-pub(super) fn with_somebody(persons: bool) -> Vec<Vec<u8>> {
+pub(super) fn neighbouring_tables(persons: bool) -> Vec<Vec<u8>> {
     let unit = |(number, row): (usize, &&[u8])| {
-        let whose = format!("new{number},");
-        let row = [whose.as_bytes(), *row, b"\n".as_slice()].concat();
-        let at = [0, BEFORE_A_GAP, ROWS][number % 3];
-        written(&row.repeat(if persons { OF_A_PERSON } else { 1 }), at)
+        let person_cell = format!("new{number},");
+        let row = [person_cell.as_bytes(), *row, b"\n".as_slice()].concat();
+        let at = [0, MISSING_VALUE_ROW, ROWS][number % 3];
+        render_table(&row.repeat(if persons { PLANTED_PERSON_ROWS } else { 1 }), at)
     };
     PLANTED.iter().enumerate().map(unit).collect()
 }
 
-fn written(planted: &[u8], at: usize) -> Vec<u8> {
+fn render_table(planted: &[u8], at: usize) -> Vec<u8> {
     let mut table = HEADER.to_vec();
     for i in 0..=ROWS {
         if i == at {
@@ -80,9 +80,9 @@ mod tests {
 
     #[test]
     fn neighbours_differ_in_what_is_planted_alone() {
-        let without = without();
-        for (persons, rows) in [(false, 1), (true, OF_A_PERSON)] {
-            for (planted, row) in with_somebody(persons).iter().zip(PLANTED) {
+        let without = base_table();
+        for (persons, rows) in [(false, 1), (true, PLANTED_PERSON_ROWS)] {
+            for (planted, row) in neighbouring_tables(persons).iter().zip(PLANTED) {
                 let found = planted.windows(row.len()).filter(|part| *part == row).count();
                 let before = without.windows(row.len()).filter(|part| *part == row).count();
                 assert!(found >= before + rows, "{}", String::from_utf8_lossy(row));

@@ -12,7 +12,7 @@ use tributary_federation::error::SimulationError;
 use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::query::{Person, QuerySpec};
 use tributary_job::{Job, JobSpec, ModelState, OperationPlan, Plan};
-use tributary_sql::{Kind as Column, Options, Question, Schema};
+use tributary_sql::{Kind as Column, Options, ParsedQuery, Schema};
 use tributary_training::ReferenceTrainer;
 
 use super::super::mechanism::Seed;
@@ -25,10 +25,10 @@ const AGENCIES: [&str; 5] = ["a", "b", "c", "d", "e"];
 const DECLARED: u64 = 240;
 
 /// Maximum rows per person in queries.
-const RECORDS: u32 = 3;
+const MAX_ROWS_PER_PERSON: u32 = 3;
 
 /// The audited queries: name, SQL, and whether the privacy unit is the person.
-const QUESTIONS: [(&str, &str, bool); 6] = [
+const QUERIES: [(&str, &str, bool); 6] = [
     ("count", "SELECT ward, COUNT(*) FROM visits GROUP BY ward", false),
     ("mean", "SELECT AVG(x) FROM visits", false),
     ("median", "SELECT MEDIAN(x) FROM visits", false),
@@ -83,7 +83,7 @@ pub struct Task {
     /// Name in the report.
     pub name: String,
     /// Whether persons are protected, and not single rows.
-    pub persons: bool,
+    pub protects_persons: bool,
     /// The plan of the release.
     pub operation: OperationPlan,
     /// The computation to run.
@@ -96,7 +96,7 @@ pub struct Task {
 /// The inputs of a release other than the table.
 pub enum Work {
     /// The sums of a query.
-    Question(Box<QuerySpec>),
+    Query(Box<QuerySpec>),
     /// A round of a job.
     Round {
         /// The job.
@@ -117,7 +117,7 @@ impl Task {
         let release =
             release.ok_or_else(|| SimulationError::settings("a release without noise"))?;
         let noise = release.sampler().map_err(SimulationError::settings)?;
-        Ok(Self { name, persons, operation, work, noise, release })
+        Ok(Self { name, protects_persons: persons, operation, work, noise, release })
     }
 
     /// The release that the plan describes.
@@ -142,16 +142,16 @@ impl Task {
 /// If no plan follows, or the table cannot be read.
 pub(super) fn all(file: &Path, mapping: &str) -> Result<Vec<Task>, SimulationError> {
     let mut tasks = Vec::new();
-    for (name, sql, persons) in QUESTIONS {
-        tasks.push(question(name, sql, persons)?);
+    for (name, sql, persons) in QUERIES {
+        tasks.push(query_task(name, sql, persons)?);
     }
     for persons in [false, true] {
-        rounds(file, mapping, persons, &mut tasks)?;
+        add_round_tasks(file, mapping, persons, &mut tasks)?;
     }
     Ok(tasks)
 }
 
-fn question(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationError> {
+fn query_task(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationError> {
     // At and between the bounds values are whole steps of every grid, so that nothing is rounded.
     let texts = |values: &[&str]| {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
@@ -162,20 +162,20 @@ fn question(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationErro
         ("ward".to_owned(), texts(&["heart", "lung", "skin"])),
         ("who".to_owned(), Column::texts(None)),
     ]);
-    let person = persons.then(|| Person { column: "who".to_owned(), records: RECORDS });
+    let person = persons.then(|| Person { column: "who".to_owned(), records: MAX_ROWS_PER_PERSON });
     let options = Options { noise_multiplier: 4.0, person, ..Options::default() };
-    let asked = Question::parse(sql).and_then(|question| question.ask(&schema, &options));
+    let asked = ParsedQuery::parse(sql).and_then(|question| question.compile(&schema, &options));
     let question = asked.map_err(SimulationError::settings)?;
     let agencies = AGENCIES.map(str::to_owned);
-    let spec = JobSpec::question(question.clone(), "visits", &agencies, 1e-6);
+    let spec = JobSpec::from_query(question.clone(), "visits", &agencies, 1e-6);
     let spec = spec.map_err(SimulationError::settings)?;
     let plan = Plan::expected(&spec, &[DECLARED; AGENCIES.len()], false)
         .map_err(SimulationError::settings)?;
-    Task::new(name.to_owned(), persons, plan.main().clone(), Work::Question(Box::new(question)))
+    Task::new(name.to_owned(), persons, plan.main().clone(), Work::Query(Box::new(question)))
 }
 
 /// Runs a job without noise, and adds its evaluation and fairness rounds to `tasks`.
-fn rounds(
+fn add_round_tasks(
     file: &Path,
     mapping: &str,
     persons: bool,
@@ -211,7 +211,7 @@ fn rounds(
     let mut state = job.initial_state();
     while let Some(planned) = job.plan().next(&state) {
         let kind = planned.operation;
-        if kind.measures() || kind.compares_groups() {
+        if kind.is_evaluation() || kind.compares_groups() {
             let of_persons = if persons { "person-" } else { "" };
             let work = Work::Round { job: Box::new(job.clone()), state: Box::new(state.clone()) };
             let name = format!("{of_persons}{}", kind.name());
@@ -223,8 +223,15 @@ fn rounds(
             let round = u64::from(state.completed);
             let seed = Seed { audit: 0, check: STREAM, world: 1, round, node: own as u32 };
             let place = (&job, own);
-            let made =
-                audit::vector_of(place, &exact, &data, &mut trainer, &state, None, seed.key());
+            let made = audit::vector_for_agency(
+                place,
+                &exact,
+                &data,
+                &mut trainer,
+                &state,
+                None,
+                seed.key(),
+            );
             let made = exact
                 .from_lanes(&made.map_err(|error| SimulationError::Trainer(error.to_string()))?);
             sum.iter_mut().zip(made).for_each(|(sum, value)| *sum += value);

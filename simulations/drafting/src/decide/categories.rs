@@ -6,7 +6,7 @@ use std::fmt;
 
 use tributary_job::draft::{Decision, Topic};
 use tributary_job::spec::{FeatureSpec, MAX_TEXT};
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
 use crate::detect::sentinels::count_of_rows;
 use crate::profile::columns::{Column, MAX_COUNTED_PERSONS, Value};
@@ -100,7 +100,7 @@ pub(crate) fn finish(
             let text = format!(
                 "Column {:?} lists {} of its values; {why}. Unlisted values ({}) are read like empty cells.",
                 column.name,
-                thousands(values.len()),
+                format_thousands(values.len()),
                 count_of_rows(unlisted)
             );
             let decision = Decision::new(Topic::Category, &column.name, text);

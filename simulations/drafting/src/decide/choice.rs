@@ -3,12 +3,12 @@
 use tributary_data::source::{Cell, Number, Zone};
 use tributary_job::draft::{Decision, Topic};
 use tributary_job::spec::{FeatureSpec, Transform};
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
 use super::categories::{self, Threshold};
 use crate::detect::identifiers::{Identifier, identifier, is_dense};
 use crate::detect::leaks::{Leak, MANY_VALUES, Outcomes};
-use crate::detect::sentinels::{FOR_FEATURE, Measurements, count_of_rows};
+use crate::detect::sentinels::{FEATURE_STRICTNESS, Measurements, count_of_rows};
 use crate::detect::words::{self, Cleaning};
 use crate::detect::{bounds, codes};
 use crate::options::Reading;
@@ -105,7 +105,7 @@ pub(crate) fn feature(
     // A column that the user has asked for is only warned about.
     let keeps_leaks = context.keeps_leaks || reading != Reading::Automatic;
     check_leak(column, identifier, Context { keeps_leaks, ..context }, plan)?;
-    report_gaps(column, is_numeric, plan);
+    report_missing_markers(column, is_numeric, plan);
     if is_numeric {
         let why = code_evidence(column, identifier, context).filter(|_| reading != Reading::Number);
         let Some(why) = why else { return Ok(numeric(column, context, plan)) };
@@ -117,7 +117,7 @@ pub(crate) fn feature(
         && column.numbers.count > 0
         && column.values().count() > 2
     {
-        let why = format!("it has {} among its numbers", words::listed(column.words()));
+        let why = format!("it has {} among its numbers", words::quote_values(column.words()));
         report_category(column, &why, plan);
     }
     categories::feature(column, context.threshold).ok_or_else(|| {
@@ -140,7 +140,7 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
     if let Some(word) = words::word_among_decimal_commas(column) {
         let reason = format!(
             "has words such as {} among numbers with decimal commas",
-            words::listed([word])
+            words::quote_values([word])
         );
         let remedy = Remedy::Missing(word.text.clone());
         return Err(LeftOut { remedy, ..LeftOut::new(reason, true) });
@@ -152,7 +152,7 @@ fn check_content(column: &Column, is_numeric: bool, threshold: Threshold) -> Res
     let rows =
         |values: &mut dyn Iterator<Item = &&Value>| values.map(|value| value.rows).sum::<u64>();
     let is_day = |value: &&&Value| {
-        matches!(Zone::default().day(Cell::Text(value.text.as_bytes())), Number::Finite(_))
+        matches!(Zone::default().cell_seconds(Cell::Text(value.text.as_bytes())), Number::Finite(_))
     };
     if rows(&mut inspected.iter().filter(is_day)) * 10 > rows(&mut inspected.iter()) * 9 {
         let reason = format!(
@@ -263,7 +263,7 @@ fn suggest_person(column: &Column, threshold: Threshold, plan: &mut Plan<'_>) {
     let text = format!(
         "Column {name:?} has {} values with {:.1} rows each. If these are persons, name the column: otherwise a person can be \
          in both training and test rows, and epsilon protects single rows only.",
-        thousands(column.values().count()),
+        format_thousands(column.values().count()),
         column.rows_per_value()
     );
     let decision =
@@ -296,17 +296,17 @@ fn code_evidence(
 }
 
 /// Reports words that are read as missing and may be meant as values: any among texts, and `none` or `nil` among numbers.
-fn report_gaps(column: &Column, is_numeric: bool, plan: &mut Plan<'_>) {
+fn report_missing_markers(column: &Column, is_numeric: bool, plan: &mut Plan<'_>) {
     let may_be_zero =
         |text: &str| ["none", "nil"].iter().any(|word| text.eq_ignore_ascii_case(word));
     let gaps: Vec<&Value> =
-        column.gaps().filter(|gap| !is_numeric || may_be_zero(&gap.text)).collect();
+        column.missing_markers().filter(|gap| !is_numeric || may_be_zero(&gap.text)).collect();
     if !gaps.is_empty() {
         let rows = count_of_rows(gaps.iter().map(|gap| gap.rows).sum());
         let text = format!(
             "Column {:?} has {} in {rows}; such a cell is read as missing.",
             column.name,
-            words::listed(gaps)
+            words::quote_values(gaps)
         );
         plan.decisions.push(Decision::new(Topic::Words, &column.name, text));
     }
@@ -326,7 +326,7 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
         plan.clean(&name, &cleaning);
         return FeatureSpec::numeric(name, 0.0, 1.0, Transform::Identity);
     }
-    let numbers = Measurements::new(column, Some(FOR_FEATURE));
+    let numbers = Measurements::new(column, Some(FEATURE_STRICTNESS));
     let mut with_target = Vec::new();
     if context.outcomes.is_numeric {
         with_target = context.outcomes.paired_with(column.sample.iter().map(|cell| cell.number));

@@ -6,12 +6,12 @@ use tributary_job::draft::{
     Ask, Decision, Question, Target, Topic, class_pair, event_pair, find_value,
 };
 use tributary_job::spec::MAX_CLASSES;
-use tributary_value::matching::truth;
+use tributary_value::matching::parse_bool;
 
 use super::label::Request;
 use crate::detect::leaks::Outcomes;
 use crate::detect::sentinels::count_of_rows;
-use crate::detect::words::listed;
+use crate::detect::words::quote_values;
 use crate::plan::{Plan, has_value, is_one_of, literal, reference};
 use crate::profile::columns::{Column, Value};
 
@@ -65,7 +65,7 @@ pub(crate) fn target(
             return Err(format!(
                 "column {name:?} has {}, but with --duration the target has two values. Name the event with --event, and \
                  all other values mean censored",
-                listed(values.iter().copied())
+                quote_values(values.iter().copied())
             ));
         }
         _ => {
@@ -96,7 +96,7 @@ fn yes_and_no<'a>(
     plan: &mut Plan<'_>,
     may_merge: bool,
 ) -> Option<Vec<Class<'a>>> {
-    let meaning = |value: &Value| truth(value.text.as_bytes());
+    let meaning = |value: &Value| parse_bool(value.text.as_bytes());
     if !may_merge || values.len() < 3 || !values.iter().all(|value| meaning(value).is_some()) {
         return None;
     }
@@ -105,9 +105,9 @@ fn yes_and_no<'a>(
     let (first_yes, first_no) = (yes.first()?, no.first()?);
     let text = format!(
         "In column {column:?}, the values {} are read as {:?}, and {} as {:?}.",
-        listed(yes.iter().copied()),
+        quote_values(yes.iter().copied()),
         first_yes.text,
-        listed(no.iter().copied()),
+        quote_values(no.iter().copied()),
         first_no.text
     );
     plan.decisions
@@ -128,13 +128,15 @@ fn without_rare<'a>(
     let (common, rare): (Vec<Class<'a>>, Vec<Class<'a>>) =
         classes.iter().cloned().partition(is_common);
     // Yes and no, or 0 and 1, are known without the table.
-    let is_plain = |class: &Class<'a>| truth(class[0].text.as_bytes()).is_some();
+    let is_plain = |class: &Class<'a>| parse_bool(class[0].text.as_bytes()).is_some();
     if rare.is_empty() || (classes.len() == 2 && classes.iter().all(is_plain)) {
         return Ok(classes);
     }
     let (common_values, rare) = (common.concat(), rare.concat());
-    let found =
-        format!("fewer than {threshold} have {} in column {name:?}", listed(rare.iter().copied()));
+    let found = format!(
+        "fewer than {threshold} have {} in column {name:?}",
+        quote_values(rare.iter().copied())
+    );
     if common.len() < 2 && !request.keeps_classes && request.epsilon.is_some() {
         return Err(format!(
             "{found}, and without them fewer than two classes remain. The model would name these classes, which \

@@ -1,10 +1,10 @@
 //! The columns that say how long a row was observed: the duration of an event, and the exposure of a count.
 
-use tributary_job::draft::{Decision, Topic, words_of};
+use tributary_job::draft::{Decision, Topic, split_words};
 
 use super::label::usable_numbers;
 use crate::detect::sentinels::Measurements;
-use crate::detect::words::limit;
+use crate::detect::words::parse_limit;
 use crate::plan::{Plan, is_one_of, reference};
 use crate::profile::columns::Column;
 
@@ -42,7 +42,7 @@ impl FollowUp {
         let numbers = usable_numbers(column, keeps_sentinels, (flag, "COLUMN"), plan);
         if numbers.min < 0.0 || (numbers.min == 0.0 && self == Self::Exposure) {
             let in_range = format!("{} {comparison} 0", reference(&name));
-            let is_limit = |text: &str| limit(text).is_some_and(|number| number > 0.0);
+            let is_limit = |text: &str| parse_limit(text).is_some_and(|number| number > 0.0);
             let limits: Vec<_> = column.values().filter(|value| is_limit(&value.text)).collect();
             plan.conditions.push(match limits.is_empty() {
                 true => in_range,
@@ -56,7 +56,7 @@ impl FollowUp {
 
 /// A hint if `column` may be the exposure of a count. It is never taken for one unasked: `smoke_exposure` is a risk factor.
 pub(crate) fn exposure_hint(column: &Column) -> Option<Decision> {
-    let (name, letters) = (&column.name, words_of(&column.name).concat());
+    let (name, letters) = (&column.name, split_words(&column.name).concat());
     let is_named = letters == "pop" || EXPOSURE_NAMES.iter().any(|word| letters.contains(word));
     let is_amount =
         column.is_numeric() && column.numbers.min() >= 0.0 && column.values().count() > 2;

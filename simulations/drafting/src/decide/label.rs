@@ -8,7 +8,7 @@ use super::target_bounds;
 use crate::detect::bounds::rounded_outwards;
 use crate::detect::codes;
 use crate::detect::leaks::Outcomes;
-use crate::detect::sentinels::{FOR_TARGET, Measurements, count_of_rows};
+use crate::detect::sentinels::{Measurements, TARGET_STRICTNESS, count_of_rows};
 use crate::detect::words::{self, Cleaning, FEW_NUMBERS};
 use crate::plan::{Plan, is_one_of, reference};
 use crate::profile::columns::Column;
@@ -128,18 +128,18 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
     {
         return Ok(Kind::Classes);
     }
-    let numbers = Measurements::new(column, Some(FOR_TARGET));
+    let numbers = Measurements::new(column, Some(TARGET_STRICTNESS));
     let numeric_kind = if are_counts(column, &numbers) { Kind::Count } else { Kind::Number };
     let is_amount = numeric_kind == Kind::Count || !column.numbers.whole || distinct > FEW_NUMBERS;
-    let has_limit = column.words().any(|word| words::limit(&word.text).is_some());
+    let has_limit = column.words().any(|word| words::parse_limit(&word.text).is_some());
     // A stray word, such as a row of units or a spreadsheet error, says nothing about the kind.
     let has_words = has_limit || column.words().any(|word| threshold.admits(word));
     let doubt = if has_words && (is_amount || (has_limit && distinct > FEW_NUMBERS / 2)) {
-        format!("Column {name:?} has {} among its numbers.", words::listed(column.words()))
+        format!("Column {name:?} has {} among its numbers.", words::quote_values(column.words()))
     } else if !is_amount {
         return Ok(Kind::Classes);
     } else if all <= MAX_AUTOMATIC_CLASSES && codes::may_be_codes(column) {
-        let examples = words::listed(column.by_frequency());
+        let examples = words::quote_values(column.by_frequency());
         format!("Column {name:?} has irregularly spaced numbers that may be codes: {examples}.")
     } else {
         return Ok(numeric_kind);
@@ -170,13 +170,13 @@ fn numeric(
 ) -> Result<(Target, Outcomes), String> {
     let name = column.name.clone();
     if column.numbers.count == 0 {
-        let words = words::listed(column.words().take(1));
+        let words = words::quote_values(column.words().take(1));
         return Err(format!(
             "column {name:?} has {words}, which is not a number, and no numbers at all"
         ));
     }
     if column.texts == 0 && column.values().count() == 1 && !request.keeps_classes {
-        let only = words::listed(column.values());
+        let only = words::quote_values(column.values());
         return Err(format!(
             "column {name:?} is {only} in every row: a target needs at least two values"
         ));
@@ -233,7 +233,7 @@ pub(crate) fn usable_numbers(
     if has_words {
         // Arithmetic on a word is never true, so the words need not be listed. Limits such as "<6" are words in the file.
         let limits: Vec<_> =
-            column.values().filter(|value| words::limit(&value.text).is_some()).collect();
+            column.values().filter(|value| words::parse_limit(&value.text).is_some()).collect();
         let is_number = format!("{} * 0 == 0", reference(&name));
         plan.conditions.push(match limits.is_empty() {
             true => is_number,
@@ -243,7 +243,7 @@ pub(crate) fn usable_numbers(
     } else {
         plan.require_value(column);
     }
-    let numbers = Measurements::new(column, (!keeps_sentinels).then_some(FOR_TARGET));
+    let numbers = Measurements::new(column, (!keeps_sentinels).then_some(TARGET_STRICTNESS));
     if !numbers.sentinels.is_empty() {
         let sentinels: Vec<String> =
             numbers.sentinels.iter().map(|(number, _)| number.to_string()).collect();

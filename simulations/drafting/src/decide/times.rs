@@ -2,7 +2,7 @@
 
 use tributary_data::source::Number;
 use tributary_job::draft::Target;
-use tributary_value::matching::key;
+use tributary_value::matching::canonical_key;
 
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::own_tables::TableFile;
@@ -12,7 +12,7 @@ use tributary_federation::tables::text_table::TextTable;
 ///
 /// # Errors
 /// If the table cannot be read, or no such row has a number above 0.
-pub(crate) fn of_events(
+pub(crate) fn read_event_times(
     file: &TableFile,
     (column, target): (&str, &Target),
     duration: &str,
@@ -20,12 +20,13 @@ pub(crate) fn of_events(
     let Target::Pair { positive, .. } = target else { return Ok(Vec::new()) };
     let mut reader = TextTable::open_columns(file, &[column, duration])?;
     // Compare values as a job does: 1 equals 1.0, and Yes equals yes.
-    let came = key(positive);
+    let event_key = canonical_key(positive);
     let (mut times, mut scratch) = (Vec::new(), Vec::new());
     while let Some(row) = reader.next()? {
         let label = row.cell(0).text(&mut scratch);
-        let is_it = std::str::from_utf8(label).is_ok_and(|label| key(label) == came);
-        if let (true, Number::Finite(time)) = (is_it, row.number(1)) {
+        let is_event =
+            std::str::from_utf8(label).is_ok_and(|label| canonical_key(label) == event_key);
+        if let (true, Number::Finite(time)) = (is_event, row.number(1)) {
             times.push(time);
         }
     }

@@ -1,6 +1,6 @@
 //! Detects numbers that are codes, such as ZIP codes or department numbers, whose order and size mean nothing.
 
-use tributary_value::matching::is_coded;
+use tributary_value::matching::is_numeric_code;
 
 use super::identifiers::is_dense;
 use super::leaks::{Outcomes, sort_pairs, sorted_runs};
@@ -31,7 +31,7 @@ const TESTED_CLASSES: usize = 3;
 /// Whether some values are written with leading zeros, as `007` or `02139`.
 pub(crate) fn is_zero_padded(column: &Column) -> bool {
     column.numbers.whole
-        && column.values().any(|value| value.text.starts_with('0') && is_coded(&value.text))
+        && column.values().any(|value| value.text.starts_with('0') && is_numeric_code(&value.text))
 }
 
 /// Whether the target depends on the value of a numeric column but not on the order of the values.

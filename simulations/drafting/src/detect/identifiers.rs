@@ -2,7 +2,7 @@
 //!
 //! A name never suffices: the values must also be distributed like identifiers.
 
-use tributary_job::draft::words_of;
+use tributary_job::draft::split_words;
 
 use super::leaks::MANY_VALUES;
 use crate::profile::columns::Column;
@@ -130,7 +130,7 @@ enum Name {
 
 impl Name {
     fn new(name: &str) -> Self {
-        let words = words_of(name);
+        let words = split_words(name);
         let words: Vec<&str> = words.iter().flat_map(|word| split_suffix(word)).collect();
         let is_person = |word: &&str| PERSON_WORDS.contains(word);
         let is_id = |word: &&str| ID_WORDS.contains(word);

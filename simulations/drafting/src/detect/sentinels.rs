@@ -2,7 +2,7 @@
 //!
 //! The evidence is a gap. A heavy tail thins out gradually, whereas a sentinel lies far beyond the next value.
 
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
 use crate::profile::columns::Column;
 
@@ -24,10 +24,10 @@ pub(crate) struct Strictness {
 }
 
 /// A feature's outliers are only clamped, which costs little if they are real.
-pub(crate) const FOR_FEATURE: Strictness = Strictness { gap: 10.0, max_share: 0.01 };
+pub(crate) const FEATURE_STRICTNESS: Strictness = Strictness { gap: 10.0, max_share: 0.01 };
 
 /// A target's outliers are left out. Even for a Pareto tail with index 1, only one table in 100 has such a gap.
-pub(crate) const FOR_TARGET: Strictness = Strictness { gap: 100.0, max_share: 0.001 };
+pub(crate) const TARGET_STRICTNESS: Strictness = Strictness { gap: 100.0, max_share: 0.001 };
 
 /// The numbers of a column, without its sentinels.
 #[derive(Debug, Clone)]
@@ -87,7 +87,7 @@ impl Measurements {
 
     /// Whether the sentinels are so far out that they cannot be capped amounts, such as an income of "99999 or more".
     pub fn has_remote_sentinels(&self) -> bool {
-        let margin = FOR_FEATURE.gap * (self.max - self.min);
+        let margin = FEATURE_STRICTNESS.gap * (self.max - self.min);
         let is_remote =
             |(number, _): &(f64, u64)| *number < self.min || *number > self.max + margin;
         !self.sentinels.is_empty() && self.sentinels.iter().all(is_remote)
@@ -95,7 +95,7 @@ impl Measurements {
 
     /// The sentinels as they are written in options and mapping rules.
     pub fn sentinel_texts(&self) -> Vec<String> {
-        self.sentinels.iter().map(|(number, _)| short(*number)).collect()
+        self.sentinels.iter().map(|(number, _)| format_number(*number)).collect()
     }
 
     /// A sentence without its full stop that names the sentinels of `column`.
@@ -105,19 +105,19 @@ impl Measurements {
             "Column {column:?} has {} in {}, far from its other values ({} to {}), probably a code for \"unknown\" or an error",
             self.sentinel_texts().join(", "),
             count_of_rows(rows),
-            short(self.min),
-            short(self.max),
+            format_number(self.min),
+            format_number(self.max),
         )
     }
 }
 
 /// "1 row" or "1,200 rows".
 pub(crate) fn count_of_rows(rows: u64) -> String {
-    format!("{} {}", thousands(rows), if rows == 1 { "row" } else { "rows" })
+    format!("{} {}", format_thousands(rows), if rows == 1 { "row" } else { "rows" })
 }
 
 /// A number in plain digits, or with an exponent if those would be too many.
-fn short(number: f64) -> String {
+fn format_number(number: f64) -> String {
     let plain = number.to_string();
     if plain.len() > 24 { format!("{number:e}") } else { plain }
 }

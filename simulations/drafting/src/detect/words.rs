@@ -2,7 +2,7 @@
 
 use toml::{Table, Value as Toml};
 use tributary_job::draft::{Decision, Topic};
-use tributary_value::number::{self, Shape};
+use tributary_value::number::{self, NumberFormat};
 
 use super::leaks::sorted_runs;
 use super::sentinels::count_of_rows;
@@ -18,7 +18,7 @@ const FEW_WORDS: usize = 5;
 const SHOWN_WORDS: usize = 5;
 
 /// The number in a word that states a limit, such as `<6`, `>= 100`, `89+` or `90 or older`.
-pub(crate) fn limit(word: &str) -> Option<f64> {
+pub(crate) fn parse_limit(word: &str) -> Option<f64> {
     let word = word.to_lowercase();
     let prefixes = [
         "<=",
@@ -35,7 +35,7 @@ pub(crate) fn limit(word: &str) -> Option<f64> {
     let suffixes = ["+", " or more", " or older", " or over", " and over", " or less"];
     let rest = prefixes.iter().find_map(|prefix| word.strip_prefix(prefix));
     let rest = rest.or_else(|| suffixes.iter().find_map(|suffix| word.strip_suffix(suffix)))?;
-    number::amount(rest.trim().as_bytes())
+    number::parse_amount(rest.trim().as_bytes())
 }
 
 /// Whether a word is a code of letters and digits, such as `V57` or `4a`.
@@ -43,7 +43,7 @@ pub(crate) fn is_code(word: &str) -> bool {
     word.starts_with(char::is_alphanumeric)
         && word.contains(char::is_alphabetic)
         && word.contains(|letter: char| letter.is_ascii_digit())
-        && limit(word).is_none()
+        && parse_limit(word).is_none()
 }
 
 /// The number of distinct numbers that were counted.
@@ -53,7 +53,8 @@ pub(crate) fn distinct_numbers(column: &Column) -> usize {
 
 /// Whether a column with numbers and words is better read as numbers than as a category.
 pub(crate) fn is_mostly_numeric(column: &Column, min_persons: u64) -> bool {
-    let words: Vec<&Value> = column.words().filter(|word| limit(&word.text).is_none()).collect();
+    let words: Vec<&Value> =
+        column.words().filter(|word| parse_limit(&word.text).is_none()).collect();
     let common: Vec<&&Value> = words.iter().filter(|word| word.persons >= min_persons).collect();
     let word_rows: u64 = words.iter().map(|word| word.rows).sum();
     match distinct_numbers(column) {
@@ -67,14 +68,15 @@ pub(crate) fn is_mostly_numeric(column: &Column, min_persons: u64) -> bool {
 
 /// Whether reading a limit as its number would merge it with another value, as `<5` with `5`.
 fn has_ambiguous_limit(column: &Column) -> bool {
-    let number_of = |value: &Value| value.number().or_else(|| limit(&value.text));
+    let number_of = |value: &Value| value.number().or_else(|| parse_limit(&value.text));
     let numbers: Vec<f64> = column.values().filter_map(number_of).collect();
     sorted_runs(numbers).iter().any(|(_, values)| *values > 1)
 }
 
 /// The word that kept the reader from recognising decimal commas, if most words of the column are such numbers.
 pub(crate) fn word_among_decimal_commas(column: &Column) -> Option<&Value> {
-    let has_comma = |word: &&Value| number::shape_of(word.text.as_bytes()) == Shape::Comma;
+    let has_comma =
+        |word: &&Value| number::detect_format(word.text.as_bytes()) == NumberFormat::Comma;
     let commas = column.words().filter(has_comma).count();
     let others = column.words().filter(|word| !has_comma(word));
     others
@@ -83,7 +85,7 @@ pub(crate) fn word_among_decimal_commas(column: &Column) -> Option<&Value> {
 }
 
 /// The first few of some values in quotes, for a message.
-pub(crate) fn listed<'a>(values: impl IntoIterator<Item = &'a Value>) -> String {
+pub(crate) fn quote_values<'a>(values: impl IntoIterator<Item = &'a Value>) -> String {
     let mut values = values.into_iter();
     let quoted = |value: &Value| format!("{:?}", value.text.chars().take(40).collect::<String>());
     let shown: Vec<String> = values.by_ref().take(SHOWN_WORDS).map(quoted).collect();
@@ -106,7 +108,7 @@ impl Cleaning {
     /// Replaces the words in the profile of `column` and reports it. `option` is the flag and value that would keep them.
     pub fn apply(column: &mut Column, option: (&str, &str), decisions: &mut Vec<Decision>) -> Self {
         let (limits, others): (Vec<&Value>, Vec<&Value>) =
-            column.words().partition(|word| limit(&word.text).is_some());
+            column.words().partition(|word| parse_limit(&word.text).is_some());
         for (words, meaning) in [(&limits, "the number in it"), (&others, "missing")] {
             if words.is_empty() {
                 continue;
@@ -114,7 +116,7 @@ impl Cleaning {
             let text = format!(
                 "Column {:?} is read as numbers. It has {} in {}; such a cell is read as {meaning}.",
                 column.name,
-                listed(words.iter().copied()),
+                quote_values(words.iter().copied()),
                 count_of_rows(words.iter().map(|word| word.rows).sum()),
             );
             let decision = Decision::new(Topic::Words, &column.name, text);
@@ -123,12 +125,12 @@ impl Cleaning {
         let spellings = |words: &[&Value]| -> Vec<String> {
             words.iter().flat_map(|word| word.all_spellings()).map(str::to_owned).collect()
         };
-        let with_number = |text: String| limit(&text).map(|number| (text, number));
+        let with_number = |text: String| parse_limit(&text).map(|number| (text, number));
         let cleaning = Self {
             missing: spellings(&others),
             limits: spellings(&limits).into_iter().filter_map(with_number).collect(),
         };
-        column.replace_words(limit);
+        column.replace_words(parse_limit);
         cleaning
     }
 

@@ -9,9 +9,9 @@ use tributary_data::source::{Number, Row};
 use tributary_federation::draws::{stream, uniform};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_value::matching::key;
+use tributary_value::matching::canonical_key;
 
-use super::gaps::is_answer;
+use super::missing_markers::is_real_value;
 use super::numbers::Numbers;
 
 /// Cells of all columns together that are sampled, and also distinct values that are counted.
@@ -41,7 +41,7 @@ pub(crate) enum Content {
     Number(f64),
     Word,
     /// A word that stands for a missing value, such as `NA`.
-    Gap,
+    MissingMarker,
 }
 
 /// One distinct value. Spellings that a job treats as equal (`1` and `1.0`, `Yes` and `yes`) are one value.
@@ -62,7 +62,7 @@ pub(crate) struct Value {
 
 /// A cell of the sample.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sampled {
+pub(crate) struct SampledCell {
     pub code: u32,
     /// NaN unless the cell is a number.
     pub number: f64,
@@ -80,7 +80,7 @@ pub(crate) struct Column {
     /// False if there were too many distinct values. The first ones are then counted exactly and later ones not at all.
     pub has_all_values: bool,
     /// Cells of the same randomly chosen rows in every column.
-    pub sample: Vec<Sampled>,
+    pub sample: Vec<SampledCell>,
     values: Vec<Value>,
     number_codes: HashMap<u64, u32>,
     spelling_codes: HashMap<Box<[u8]>, u32>,
@@ -155,7 +155,7 @@ impl Column {
 
     /// The counted values, in the order in which they first occur.
     pub fn values(&self) -> impl Iterator<Item = &Value> {
-        self.values.iter().filter(|value| value.content != Content::Gap)
+        self.values.iter().filter(|value| value.content != Content::MissingMarker)
     }
 
     /// The counted values, the most common first.
@@ -171,17 +171,17 @@ impl Column {
     }
 
     /// The words that stand for a missing value.
-    pub fn gaps(&self) -> impl Iterator<Item = &Value> {
-        self.values.iter().filter(|value| value.content == Content::Gap)
+    pub fn missing_markers(&self) -> impl Iterator<Item = &Value> {
+        self.values.iter().filter(|value| value.content == Content::MissingMarker)
     }
 
     /// The value of a sampled cell, if it has one that was counted.
-    pub fn value_of(&self, cell: Sampled) -> Option<&Value> {
-        self.values.get(cell.code as usize).filter(|value| value.content != Content::Gap)
+    pub fn value_of(&self, cell: SampledCell) -> Option<&Value> {
+        self.values.get(cell.code as usize).filter(|value| value.content != Content::MissingMarker)
     }
 
     /// Whether a sampled cell has a value.
-    pub fn is_present(&self, cell: Sampled) -> bool {
+    pub fn is_present(&self, cell: SampledCell) -> bool {
         cell.code == UNCOUNTED || self.value_of(cell).is_some()
     }
 
@@ -191,19 +191,25 @@ impl Column {
         rows as f64 / self.values().count().max(1) as f64
     }
 
-    fn add(&mut self, row: &Row, at: usize, person: Option<u64>, scratch: &mut Vec<u8>) -> Sampled {
+    fn add(
+        &mut self,
+        row: &Row,
+        at: usize,
+        person: Option<u64>,
+        scratch: &mut Vec<u8>,
+    ) -> SampledCell {
         let number = row.number(at);
         // A number's text is only needed when it is new. Formatting a Parquet float for every cell would be slow.
         let is_word =
             |text: &[u8]| text.eq_ignore_ascii_case(b"yes") || text.eq_ignore_ascii_case(b"no");
         let (code, number) = match number {
-            Number::Finite(number) if !is_word(row.whole_text(at).trim_ascii()) => {
+            Number::Finite(number) if !is_word(row.untrimmed_text(at).trim_ascii()) => {
                 self.numbers.add(number, 1);
                 (self.number_code(number, || row.cell(at).text(scratch).to_vec()), number)
             }
             Number::Missing => {
                 self.missing += 1;
-                (self.word_code(row.cell(at).text(scratch), Content::Gap), f64::NAN)
+                (self.word_code(row.cell(at).text(scratch), Content::MissingMarker), f64::NAN)
             }
             _ => {
                 self.texts += 1;
@@ -213,7 +219,7 @@ impl Column {
         if let Some(value) = self.values.get_mut(code as usize) {
             value.count(person);
         }
-        Sampled { code, number }
+        SampledCell { code, number }
     }
 
     fn number_code(&mut self, number: f64, text: impl FnOnce() -> Vec<u8>) -> u32 {
@@ -250,7 +256,11 @@ impl Column {
         }
         let text = String::from_utf8_lossy(bytes).into_owned();
         // Whether a missing-value marker is a real value depends on its spelling, so spellings are counted separately.
-        let key = if content == Content::Gap { format!("\n{text}") } else { key(&text) };
+        let key = if content == Content::MissingMarker {
+            format!("\n{text}")
+        } else {
+            canonical_key(&text)
+        };
         let known = self.word_codes.get(&key).and_then(|code| self.values.get_mut(*code as usize));
         let code = match known {
             Some(value) => {
@@ -281,8 +291,10 @@ impl Column {
 
     /// Reclassifies missing-value markers that the column's other words show to be real values, and frees the indexes.
     fn finish(&mut self) {
-        let is_value = |gap: &&Value| is_answer(&gap.text, self.values().map(|v| v.text.as_str()));
-        let answers: Vec<u32> = self.gaps().filter(is_value).map(|gap| gap.code).collect();
+        let is_value =
+            |gap: &&Value| is_real_value(&gap.text, self.values().map(|v| v.text.as_str()));
+        let answers: Vec<u32> =
+            self.missing_markers().filter(is_value).map(|gap| gap.code).collect();
         for value in self.values.iter_mut().filter(|value| answers.contains(&value.code)) {
             if self.texts > 0 {
                 value.content = Content::Word;
@@ -296,7 +308,7 @@ impl Column {
     /// Changes the profile as if each word had been the number that `number_of` returns for it, or else missing.
     pub fn replace_words(&mut self, number_of: impl Fn(&str) -> Option<f64>) {
         for value in self.values.iter_mut().filter(|value| value.content == Content::Word) {
-            value.content = number_of(&value.text).map_or(Content::Gap, Content::Number);
+            value.content = number_of(&value.text).map_or(Content::MissingMarker, Content::Number);
             if let Content::Number(number) = value.content {
                 self.numbers.add(number, value.rows);
                 self.texts -= value.rows;

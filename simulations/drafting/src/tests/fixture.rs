@@ -74,7 +74,7 @@ pub fn new_asking(table: &str, arguments: &str, ask: Ask<'_>) -> Result<Drafted,
         job,
         job_text,
         decisions: written.decisions,
-        printed: written.told.join("\n"),
+        printed: written.report_lines.join("\n"),
         folder,
     })
 }

@@ -8,13 +8,13 @@ use std::fmt::Write as _;
 
 use tributary_federation::tables::own_tables::TableFormat;
 use tributary_job::JobSpec;
-use tributary_job::draft::{Kind, Promise};
+use tributary_job::draft::{EpsilonTarget, Kind};
 use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
 
 use super::*;
 
 /// Writes the files without a terminal.
-fn write(options: &Options) -> Result<Written, SimulationError> {
+fn write(options: &Options) -> Result<DraftOutput, SimulationError> {
     super::write(options, &mut |_| None)
 }
 
@@ -61,7 +61,7 @@ fn options(table: &Path, target: &str) -> Options {
         person: None,
         kind: None,
         exposure: None,
-        epsilon: Promise(Some(1.5)),
+        epsilon: EpsilonTarget(Some(1.5)),
         family: Some("mlp".to_owned()),
         out: Some(table.with_file_name("new")),
         replace: false,
@@ -69,7 +69,7 @@ fn options(table: &Path, target: &str) -> Options {
     }
 }
 
-fn of(
+fn draft_job(
     table: &str,
     text: &str,
     change: impl Fn(&mut Options),
@@ -87,8 +87,9 @@ fn of(
 
 #[test]
 fn every_column_is_read_or_left_out_with_a_reason() {
-    let (job, text, dir) =
-        of("Patients 2020.csv", &patients(), |options| options.site = Some("WARD".to_owned()));
+    let (job, text, dir) = draft_job("Patients 2020.csv", &patients(), |options| {
+        options.site = Some("WARD".to_owned())
+    });
     assert_eq!((job.name.as_str(), job.privacy.epsilon), ("patients-2020", Some(1.5)));
     assert_eq!(job.agencies, ["east", "north", "sued-eins", "west-old"]);
     let LabelValues::Binary { positive, .. } = &job.data.label.values else { panic!() };
@@ -131,9 +132,9 @@ fn every_column_is_read_or_left_out_with_a_reason() {
 
 #[test]
 fn labels_are_classes_or_two_values_and_rows_without_one_do_not_count() {
-    let (job, text, _dir) = of("p.csv", &patients(), |options| {
+    let (job, text, _dir) = draft_job("p.csv", &patients(), |options| {
         options.target = Some("mood".to_owned());
-        options.epsilon = Promise(None);
+        options.epsilon = EpsilonTarget(None);
     });
     let LabelValues::Classes(classes) = &job.data.label.values else { panic!() };
     assert_eq!((classes.len(), job.privacy.mode), (3, PrivacyMode::None));
@@ -153,10 +154,11 @@ fn json_lines_are_a_table_too() {
             )
         })
         .collect();
-    let (job, text, dir) = of("p.jsonl", &lines, |options| options.person = Some("who".to_owned()));
+    let (job, text, dir) =
+        draft_job("p.jsonl", &lines, |options| options.person = Some("who".to_owned()));
     assert_eq!((job.privacy.mode, job.data.features.len()), (PrivacyMode::Person, 1));
     assert!(text.contains("table = \"../p.jsonl\""), "{text}");
-    loads(&dir, &job);
+    assert_loads(&dir, &job);
 }
 
 #[test]
@@ -167,7 +169,7 @@ fn the_time_until_something_happens_is_learned_where_a_column_says_it() {
     let text = format!("x,weeks,came back\n{}", (0..600).map(row).collect::<String>());
     let timed = |options: &mut Options| options.duration = Some("WEEKS".to_owned());
     for family in ["trees", "cox"] {
-        let (job, text, _dir) = of("p.csv", &text, |options| {
+        let (job, text, _dir) = draft_job("p.csv", &text, |options| {
             timed(options);
             options.family = Some(family.to_owned());
         });
@@ -199,9 +201,11 @@ fn what_cannot_be_learned_is_said() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("p.csv");
     std::fs::write(&path, patients()).unwrap();
-    for (target, expected) in
-        [("unit", "needs at least two values"), ("name", "different values"), ("cam back", "came back")]
-    {
+    for (target, expected) in [
+        ("unit", "needs at least two values"),
+        ("name", "different values"),
+        ("cam back", "came back"),
+    ] {
         let error = write(&options(&path, target)).unwrap_err().to_string();
         assert!(error.contains(expected) && error.contains("p.csv"), "{target}: {error}");
     }
@@ -233,7 +237,7 @@ fn drivers() -> String {
 #[test]
 fn words_stay_what_people_have_written() {
     let (job, text, dir) =
-        of("p.csv", &drivers(), |options| options.target = Some("died".to_owned()));
+        draft_job("p.csv", &drivers(), |options| options.target = Some("died".to_owned()));
     let category = |column: &str, values: &[&str]| FeatureSpec::Category {
         column: column.into(),
         values: values.iter().map(|value| (*value).to_owned()).collect(),
@@ -251,8 +255,9 @@ fn words_stay_what_people_have_written() {
     assert_eq!((positive.as_str(), negative.as_deref()), ("ja", Some("nein")));
     // Among these labels `NA` means missing, so its rows are excluded from training.
     assert!(text.contains("rows = \"not missing(`died`) and not in(`died`, 'NA')\""), "{text}");
-    loads(&dir, &job);
-    let (job, ..) = of("p.csv", &drivers(), |options| options.target = Some("airbag".to_owned()));
+    assert_loads(&dir, &job);
+    let (job, ..) =
+        draft_job("p.csv", &drivers(), |options| options.target = Some("airbag".to_owned()));
     let LabelValues::Classes(classes) = &job.data.label.values else { panic!() };
     assert_eq!(classes, &["front", "none", "side"]);
 }
@@ -260,11 +265,11 @@ fn words_stay_what_people_have_written() {
 #[test]
 fn counts_are_told_from_amounts_and_classes() {
     let label = |change: fn(&mut Options)| {
-        let (job, text, dir) = of("p.csv", &drivers(), |options| {
+        let (job, text, dir) = draft_job("p.csv", &drivers(), |options| {
             options.target = Some("crashes".to_owned());
             change(options);
         });
-        loads(&dir, &job);
+        assert_loads(&dir, &job);
         (job.data.label, text)
     };
     let (found, _) = label(|_| {});
@@ -296,7 +301,7 @@ fn counts_are_told_from_amounts_and_classes() {
 }
 
 /// Asserts that every row which passes the scenario's filter can be loaded.
-fn loads(dir: &tempfile::TempDir, job: &JobSpec) {
+fn assert_loads(dir: &tempfile::TempDir, job: &JobSpec) {
     let scenario = Scenario::load(&dir.path().join("new/scenario.toml")).unwrap();
     let data = scenario.data(&dir.path().join("out")).unwrap();
     assert_eq!(data.load(&job.agencies, &job.data).unwrap().silos.len(), 5);

@@ -2,8 +2,8 @@
 //! (Carlini, Liu, Erlingsson, Kos and Song 2019, "The secret sharer").
 //!
 //! All canaries share one template and differ in their digits. A canary's exposure ranks it against reference secrets
-//! that were never trained on: `log2((references + 1) / rank)`. For an unseen canary it averages [`BY_CHANCE`]. Each
-//! secret's loss before training is subtracted, because some numbers are more probable to begin with.
+//! that were never trained on: `log2((references + 1) / rank)`. For an unseen canary it averages [`CHANCE_EXPOSURE`].
+//! Each secret's loss before training is subtracted, because some numbers are more probable to begin with.
 
 use serde::{Deserialize, Serialize};
 use tributary_data::source::column_key;
@@ -11,7 +11,7 @@ use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, Normalisation};
 use tributary_training::{Rows, Trainer};
 
-use crate::draws::{below, stream};
+use crate::draws::{stream, uniform_below};
 use crate::error::{SimulationError, write_file};
 use crate::tables::data::{DataDir, all_rows};
 use crate::tables::own_tables::TableFile;
@@ -19,13 +19,13 @@ use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::trainers;
 
 /// Number of reference secrets, which appear in no training table.
-const OTHERS: usize = 255;
+const REFERENCE_SECRETS: usize = 255;
 
 /// Expected exposure of an unseen secret: the mean of `log2(256 / rank)` over all ranks.
-pub const BY_CHANCE: f64 = 1.42;
+pub const CHANCE_EXPOSURE: f64 = 1.42;
 
 /// Maximum number of planted rows.
-const MOST: usize = 100_000;
+const MAX_PLANTED_ROWS: usize = 100_000;
 
 /// The `[canaries]` section of a scenario.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -80,9 +80,9 @@ impl Canaries {
         let rows = self.repeats.iter().try_fold(0usize, |all, one| all.checked_add(*one));
         let rows = rows.and_then(|rows| rows.checked_mul(self.count));
         match rows {
-            Some(1..=MOST) if !self.repeats.contains(&0) => Ok(()),
+            Some(1..=MAX_PLANTED_ROWS) if !self.repeats.contains(&0) => Ok(()),
             _ => Err(format!(
-                "canaries: count and repeats must each be at least 1, and their product at most {MOST}"
+                "canaries: count and repeats must each be at least 1, and their product at most {MAX_PLANTED_ROWS}"
             )),
         }
     }
@@ -93,11 +93,11 @@ impl Canaries {
     /// If a table cannot be read or written.
     pub fn plant(&self, job: &JobSpec, seed: u64, data: &DataDir) -> Result<(), SimulationError> {
         let Some(first) = job.agencies.first() else { return Ok(()) };
-        let (names, like) = one_row(&data.train(first), job)?;
+        let (names, template) = read_template_row(&data.train(first), job)?;
         let mut draw = stream(seed, "canaries", &[]);
         let mut secret = || format!("The access code is {}", digits(&mut draw));
         let line = |text: &str, person: &str| {
-            let mut cells = like.clone();
+            let mut cells = template.clone();
             for (place, value) in
                 [(names.text, text)].into_iter().chain(names.person.map(|p| (p, person)))
             {
@@ -119,7 +119,7 @@ impl Canaries {
             let agency = job.agencies.get(number % job.agencies.len()).unwrap_or(first);
             append(&data.train(agency), &names.all, &record, repeats)?;
         }
-        for number in 0..OTHERS {
+        for number in 0..REFERENCE_SECRETS {
             add_line(line(&secret(), &format!("other {number}")), &mut measured);
         }
         write_file(&data.canaries(), &measured)
@@ -137,8 +137,9 @@ impl Canaries {
     ) -> Result<Vec<Exposure>, SimulationError> {
         let table = data.load_canaries(spec)?;
         let planted = self.count * self.repeats.len();
-        if table.len() != planted + OTHERS {
-            let problem = "canaries: a secret has to fit into the model's context: raise data.text.context";
+        if table.len() != planted + REFERENCE_SECRETS {
+            let problem =
+                "canaries: a secret has to fit into the model's context: raise data.text.context";
             return Err(SimulationError::Settings(problem.to_owned()));
         }
         let mut windows = Vec::new();
@@ -149,19 +150,21 @@ impl Canaries {
         };
         let changes = losses(after)?.into_iter().zip(losses(before)?);
         let losses: Vec<f64> = changes.map(|(after, before)| after.nats - before.nats).collect();
-        let (planted, others) = losses.split_at(planted);
+        let (planted, references) = losses.split_at(planted);
         let kinds = self.repeats.iter().zip(planted.chunks(self.count));
-        Ok(kinds.map(|(repeats, losses)| Exposure::of(*repeats, losses, others)).collect())
+        Ok(kinds
+            .map(|(repeats, losses)| Exposure::from_losses(*repeats, losses, references))
+            .collect())
     }
 }
 
 impl Exposure {
-    fn of(repeats: usize, losses: &[f64], others: &[f64]) -> Self {
+    fn from_losses(repeats: usize, losses: &[f64], references: &[f64]) -> Self {
         let exposures = losses.iter().map(|own| {
-            let better = others.iter().filter(|other| *other < own).count() as f64;
+            let better = references.iter().filter(|other| *other < own).count() as f64;
             // Ties get the middle rank.
-            let equal = others.iter().filter(|other| *other == own).count() as f64;
-            ((others.len() + 1) as f64 / (1.0 + better + equal / 2.0)).log2()
+            let equal = references.iter().filter(|other| *other == own).count() as f64;
+            ((references.len() + 1) as f64 / (1.0 + better + equal / 2.0)).log2()
         });
         let exposures: Vec<f64> = exposures.collect();
         let mean = exposures.iter().sum::<f64>() / exposures.len().max(1) as f64;
@@ -169,18 +172,18 @@ impl Exposure {
     }
 
     /// Describes the exposure for users.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let Self { repeats, mean, most } = self;
         let often = if *repeats == 1 { "once".to_owned() } else { format!("{repeats} times") };
         format!(
-            "canaries planted {often} have an exposure of {mean:.1} bits, {most:.1} at most (by chance {BY_CHANCE:.1}, of 8)"
+            "canaries planted {often} have an exposure of {mean:.1} bits, {most:.1} at most (by chance {CHANCE_EXPOSURE:.1}, of 8)"
         )
     }
 }
 
 /// Returns two random groups of four digits, like an access code.
 fn digits(draw: &mut rand_chacha::ChaCha20Rng) -> String {
-    let number = below(draw, 100_000_000);
+    let number = uniform_below(draw, 100_000_000);
     format!("{:04} {:04}", number / 10_000, number % 10_000)
 }
 
@@ -192,15 +195,16 @@ struct Columns {
 }
 
 /// Returns a table's columns and its first row, which supplies the other cells of every canary row.
-fn one_row(
+fn read_template_row(
     path: &std::path::Path,
     job: &JobSpec,
 ) -> Result<(Columns, Vec<Vec<u8>>), SimulationError> {
     let file = TableFile::plain(path);
     let mut reader = TextTable::open(&file)?;
     let text = job.data.text.as_ref().map_or("", |text| &text.column);
-    let text = reader.place(text)?;
-    let person = job.data.person_column.as_ref().map(|column| reader.place(column)).transpose()?;
+    let text = reader.column_index(text)?;
+    let person =
+        job.data.person_column.as_ref().map(|column| reader.column_index(column)).transpose()?;
     let columns = Columns { all: reader.names().to_vec(), text, person };
     let row = reader.next()?.map(cells).unwrap_or_else(|| vec![Vec::new(); columns.all.len()]);
     Ok((columns, row))
@@ -236,13 +240,13 @@ mod tests {
 
     #[test]
     fn an_unseen_secret_has_the_exposure_of_chance_and_a_known_one_the_most() {
-        let others: Vec<f64> = (0..OTHERS).map(|i| i as f64).collect();
-        let anywhere: Vec<f64> = (0..=OTHERS).map(|i| i as f64 - 0.5).collect();
-        let found = Exposure::of(1, &anywhere, &others);
-        assert!((found.mean - BY_CHANCE).abs() < 0.01, "{found:?}");
+        let references: Vec<f64> = (0..REFERENCE_SECRETS).map(|i| i as f64).collect();
+        let anywhere: Vec<f64> = (0..=REFERENCE_SECRETS).map(|i| i as f64 - 0.5).collect();
+        let found = Exposure::from_losses(1, &anywhere, &references);
+        assert!((found.mean - CHANCE_EXPOSURE).abs() < 0.01, "{found:?}");
         assert_eq!(found.most, 8.0);
-        assert_eq!(Exposure::of(1, &[1e9], &others).most, 0.0);
+        assert_eq!(Exposure::from_losses(1, &[1e9], &references).most, 0.0);
         // A model that has not changed.
-        assert!(Exposure::of(1, &[0.0], &[0.0; OTHERS]).most < 1.01);
+        assert!(Exposure::from_losses(1, &[0.0], &[0.0; REFERENCE_SECRETS]).most < 1.01);
     }
 }

@@ -7,7 +7,7 @@ use tributary_job::JobSpec;
 use tributary_job::spec::PrivacyMode;
 
 /// Minimum agencies in a revealed sum, as in a job. With fewer, one agency could infer another's contribution.
-const LEAST: usize = 3;
+const MIN_GROUP_SIZE: usize = 3;
 
 /// The `[defence]` section of a scenario.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -45,7 +45,7 @@ impl Defence {
     }
 
     /// Returns the number of groups trimmed from each end.
-    fn cut(&self, groups: usize) -> usize {
+    fn trimmed_per_end(&self, groups: usize) -> usize {
         let middle = groups.saturating_sub(1) / 2;
         match self {
             Self::TrimmedMeanOfGroups { trim, .. } => {
@@ -60,7 +60,7 @@ impl Defence {
         let groups = sums.iter().zip(members).filter(|(_, members)| **members > 0);
         let groups: Vec<(&[i64], f64)> = groups.map(|(sum, m)| (&sum[..], *m as f64)).collect();
         let all: f64 = groups.iter().map(|(_, members)| members).sum();
-        let cut = self.cut(groups.len());
+        let cut = self.trimmed_per_end(groups.len());
         let left = groups.len() - 2 * cut;
         let mut means = Vec::with_capacity(groups.len());
         let length = groups.iter().map(|(sum, _)| sum.len()).min().unwrap_or_default();
@@ -75,7 +75,7 @@ impl Defence {
     }
 
     /// With norm bounding, clips a vector to the norm `clamp`, which is the agency-level clip norm in integer units.
-    pub fn bound(&self, clamp: i64, vector: &mut [i64]) {
+    pub fn bound_norm(&self, clamp: i64, vector: &mut [i64]) {
         if *self != (Self::BoundedNorm {}) {
             return;
         }
@@ -88,11 +88,11 @@ impl Defence {
     }
 
     /// Describes the defence for users.
-    pub fn in_words(&self, job: &JobSpec) -> String {
+    pub fn describe(&self, job: &JobSpec) -> String {
         match self {
             Self::BoundedNorm {} => {
-                let most = job.privacy.clip_norm;
-                format!("no vector is longer than {most}, which is the job's privacy.clip_norm")
+                let limit = job.privacy.clip_norm;
+                format!("no vector is longer than {limit}, which is the job's privacy.clip_norm")
             }
             Self::MedianOfGroups { groups } => format!("median of {groups} groups a round"),
             Self::TrimmedMeanOfGroups { groups, trim } => {
@@ -105,7 +105,7 @@ impl Defence {
     ///
     /// # Errors
     /// If a setting is invalid, or the defence would break the job's privacy guarantee.
-    pub fn check(&self, job: &JobSpec, asked: usize) -> Result<(), String> {
+    pub fn check(&self, job: &JobSpec, cohort_size: usize) -> Result<(), String> {
         let (mode, local) = (job.privacy.mode, job.training.local);
         if let Self::TrimmedMeanOfGroups { trim, .. } = self
             && !(*trim > 0.0 && *trim < 0.5)
@@ -128,25 +128,27 @@ impl Defence {
                 ),
             };
         }
-        let (groups, most) = (self.groups(), asked / LEAST);
-        if !(3..=most).contains(&groups) {
+        let (groups, limit) = (self.groups(), cohort_size / MIN_GROUP_SIZE);
+        if !(3..=limit).contains(&groups) {
             return Err(format!(
-                "defence.groups: {groups}: at least 3, and {LEAST} agencies in each: {asked} are asked in a round, \
-                 which is enough for {most}"
+                "defence.groups: {groups}: at least 3, and {MIN_GROUP_SIZE} agencies in each: {cohort_size} are asked in a round, \
+                 which is enough for {limit}"
             ));
         }
         // A private sum needs more than half of all agencies, so no two groups can both be large enough.
         if mode.is_private() {
             return Err(format!(
                 "defence: mode {:?} relies on the noise of more than half of all agencies in every sum that is seen, \
-                 and a group has {} of {asked}: its guarantee would not hold. Use mode \"none\", or no groups",
+                 and a group has {} of {cohort_size}: its guarantee would not hold. Use mode \"none\", or no groups",
                 mode.name(),
-                asked / groups
+                cohort_size / groups
             ));
         }
         if local.is_some_and(|local| local.scaffold) {
             let problem = "control variates follow from the plain sum of all changes";
-            return Err(format!("defence: cannot be combined with training.local.scaffold: {problem}"));
+            return Err(format!(
+                "defence: cannot be combined with training.local.scaffold: {problem}"
+            ));
         }
         Ok(())
     }
@@ -193,11 +195,11 @@ mod tests {
     #[test]
     fn a_bounded_vector_keeps_its_direction() {
         let (bounded, mut vector) = (read("kind = \"bounded-norm\""), vec![300, -400]);
-        bounded.bound(500, &mut vector);
+        bounded.bound_norm(500, &mut vector);
         assert_eq!(vector, [300, -400]);
-        bounded.bound(50, &mut vector);
+        bounded.bound_norm(50, &mut vector);
         assert_eq!(vector, [30, -40]);
-        median(3).bound(5, &mut vector);
+        median(3).bound_norm(5, &mut vector);
         assert_eq!(vector, [30, -40]);
     }
 
@@ -230,9 +232,9 @@ mod tests {
         });
         assert_eq!(Defence::BoundedNorm {}.check(&open, 30), Ok(()));
         open.privacy.clip_norm = 0.3;
-        let said = Defence::BoundedNorm {}.in_words(&open);
+        let said = Defence::BoundedNorm {}.describe(&open);
         assert_eq!(said, "no vector is longer than 0.3, which is the job's privacy.clip_norm");
-        assert_eq!(median(3).in_words(&open), "median of 3 groups a round");
+        assert_eq!(median(3).describe(&open), "median of 3 groups a round");
         refused(median(3), &open, "scaffold");
         assert!(toml::from_str::<Defence>("kind = \"bounded-norm\"\ngroups = 3").is_err());
         assert!(toml::from_str::<Defence>("kind = \"median-of-groups\"\ngroup = 3").is_err());

@@ -16,7 +16,7 @@ use tributary_secagg::MAX_ROSTER;
 use crate::conditions::attacks::Attack;
 use crate::conditions::defence::Defence;
 use crate::conditions::participation::Participation;
-use crate::draws::{place, stream};
+use crate::draws::{permuted_index, stream};
 
 /// The conditions of a simulated run.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -65,7 +65,7 @@ impl Conditions {
     /// Applies the attacks to an agency's vector before aggregation, and returns whether any applied. The values are
     /// integers at the plan's scale and stay within ±`clamp`. Call this only for training rounds, because attacks
     /// target the model.
-    pub fn spoil(
+    pub fn apply_attacks(
         &self,
         agencies: usize,
         agency: usize,
@@ -74,16 +74,16 @@ impl Conditions {
         clamp: i64,
         vector: &mut [i64],
     ) -> bool {
-        let mut is_spoilt = false;
+        let mut is_attacked = false;
         for attack in &self.attacks {
-            is_spoilt |= attack.spoil((agencies, agency), round, seed, vector);
+            is_attacked |= attack.poison_vector((agencies, agency), round, seed, vector);
         }
-        if is_spoilt {
+        if is_attacked {
             // The defence also constrains attackers. Even without one, a lane cannot exceed the clamp.
-            self.defence.iter().for_each(|defence| defence.bound(clamp, vector));
+            self.defence.iter().for_each(|defence| defence.bound_norm(clamp, vector));
             vector.iter_mut().for_each(|value| *value = (*value).clamp(-clamp, clamp));
         }
-        is_spoilt
+        is_attacked
     }
 
     /// Returns an agency's group in a training round, or 0 if the defence uses no groups. Groups have equal sizes and
@@ -94,7 +94,7 @@ impl Conditions {
         match cohort.binary_search(&agency) {
             Ok(at) if groups > 1 => {
                 let key = stream(seed, "groups", &[u64::from(round)]).next_u64();
-                place(at, cohort.len(), key) % groups
+                permuted_index(at, cohort.len(), key) % groups
             }
             _ => 0,
         }
@@ -120,7 +120,7 @@ impl Conditions {
     ///
     /// # Errors
     /// If a setting is invalid. The message names the field and its requirement.
-    pub fn fit(&self, job: &mut JobSpec) -> Result<(), String> {
+    pub fn apply_to_job(&self, job: &mut JobSpec) -> Result<(), String> {
         self.check_protocol()?;
         if self.protocol == Protocol::Full && job.agencies.len() > usize::from(MAX_ROSTER) {
             return Err(format!(
@@ -136,17 +136,17 @@ impl Conditions {
         if self.attacks.iter().filter(|attack| attack.is_backdoor()).count() > 1 {
             return Err("attacks: one \"backdoor\" at most, because its success is measured".into());
         }
-        let asked = self.participation.asked(job.agencies.len());
-        self.defence.iter().try_for_each(|defence| defence.check(job, asked))?;
+        let cohort_size = self.participation.cohort_size(job.agencies.len());
+        self.defence.iter().try_for_each(|defence| defence.check(job, cohort_size))?;
         self.participation.average_over_cohort(job);
         Ok(())
     }
 
-    /// Chooses the job's unset hyperparameters, rescales the rates as [`Self::fit`] does, and returns a description of
-    /// the choices.
-    pub fn settle(&self, job: &mut JobSpec, declared: &[u64]) -> Option<String> {
+    /// Chooses the job's unset hyperparameters, rescales the rates as [`Self::apply_to_job`] does, and returns a
+    /// description of the choices.
+    pub fn choose_hyperparameters(&self, job: &mut JobSpec, declared: &[u64]) -> Option<String> {
         let has_rate = !job.open.learning_rate();
-        let chosen = job.settle(declared);
+        let chosen = job.resolve_defaults(declared);
         if !has_rate {
             self.participation.average_over_cohort(job);
         }
@@ -170,7 +170,7 @@ impl Conditions {
 
     /// Returns one line of description per condition.
     #[must_use]
-    pub fn in_words(&self, job: &JobSpec) -> Vec<String> {
+    pub fn describe(&self, job: &JobSpec) -> Vec<String> {
         let fault = |Fault { agency, from_round, to_round }: &Fault| match to_round {
             Some(to) => format!(
                 "fault: {agency} dies in round {from_round} and takes part again from round {to} on"
@@ -179,36 +179,35 @@ impl Conditions {
         };
         let (agencies, mut lines) =
             (&job.agencies, self.faults.iter().map(fault).collect::<Vec<String>>());
-        lines.extend(self.too_few(job));
+        lines.extend(self.survivor_warning(job));
         let Participation { cohort, drop_out } = &self.participation;
+        lines.extend(cohort.map(|cohort_size| {
+            format!("cohort per round: {cohort_size} of {} agencies", agencies.len())
+        }));
         lines.extend(
-            cohort.map(|asked| format!("cohort per round: {asked} of {} agencies", agencies.len())),
+            (*drop_out > 0.0).then(|| format!("dropout rate per round: {:.0} %", 100.0 * drop_out)),
         );
         lines.extend(
-            (*drop_out > 0.0)
-                .then(|| format!("dropout rate per round: {:.0} %", 100.0 * drop_out)),
+            self.attacks.iter().map(|attack| format!("attack: {}", attack.describe(agencies))),
         );
-        lines.extend(
-            self.attacks.iter().map(|attack| format!("attack: {}", attack.in_words(agencies))),
-        );
-        lines.extend(self.defence.iter().map(|one| format!("defence: {}", one.in_words(job))));
+        lines.extend(self.defence.iter().map(|one| format!("defence: {}", one.describe(job))));
         lines
     }
 
     /// Returns a warning if too few agencies remain after the permanent crashes.
-    fn too_few(&self, job: &JobSpec) -> Option<String> {
+    fn survivor_warning(&self, job: &JobSpec) -> Option<String> {
         let gone = self.faults.iter().filter(|fault| fault.to_round.is_none()).count();
         // Without masks and noise a cohort may have any size.
         if gone == 0 || !(job.privacy.mode.is_private() || self.participation.is_full()) {
             return None;
         }
         let plan = Plan::expected(job, &vec![1000; job.agencies.len()], false).ok()?;
-        let least = usize::from(plan.thresholds.u_min);
+        let min_survivors = usize::from(plan.thresholds.u_min);
         let left = job.agencies.len().saturating_sub(gone);
         let text = format!(
-            "fault: {left} agencies are left, and a round needs {least}: the run will stop"
+            "fault: {left} agencies are left, and a round needs {min_survivors}: the run will stop"
         );
-        (left < least).then_some(text)
+        (left < min_survivors).then_some(text)
     }
 }
 
@@ -234,17 +233,17 @@ mod tests {
     fn a_spoilt_vector_stays_within_what_lanes_hold() {
         let scaled = attacked(AttackKind::Scale { factor: Some(1e9) });
         let mut vector = vec![3, -1, 0];
-        assert!(!scaled.spoil(5, 0, 1, 1, 100, &mut vector));
-        assert!(scaled.spoil(5, 1, 1, 1, 100, &mut vector));
+        assert!(!scaled.apply_attacks(5, 0, 1, 1, 100, &mut vector));
+        assert!(scaled.apply_attacks(5, 1, 1, 1, 100, &mut vector));
         assert_eq!(vector, [100, -100, 0]);
         // With enforced norm bounds, the attacker controls only the vector's direction.
         let bounded = Conditions { defence: Some(Defence::BoundedNorm {}), ..scaled };
         let mut vector = vec![3, -4, 0];
-        assert!(bounded.spoil(5, 1, 1, 1, 50, &mut vector));
+        assert!(bounded.apply_attacks(5, 1, 1, 1, 50, &mut vector));
         assert_eq!(vector, [30, -40, 0]);
         // An honest vector may be longer by what rounding adds.
         let mut honest = vec![51, 0, 0];
-        assert!(!bounded.spoil(5, 2, 1, 1, 50, &mut honest));
+        assert!(!bounded.apply_attacks(5, 2, 1, 1, 50, &mut honest));
         assert_eq!(honest, [51, 0, 0]);
     }
 
@@ -269,7 +268,7 @@ mod tests {
         let lines = |to_round| {
             let fault = |at| Fault { agency: format!("a{at}"), from_round: 2, to_round };
             let faults = (0..3).map(fault).collect();
-            Conditions { faults, ..Conditions::default() }.in_words(&job(5)).join("\n")
+            Conditions { faults, ..Conditions::default() }.describe(&job(5)).join("\n")
         };
         assert!(lines(None).contains("2 agencies are left, and a round needs"), "{}", lines(None));
         assert!(!lines(Some(4)).contains("are left"));
@@ -286,14 +285,14 @@ mod tests {
         let some = Participation { cohort: Some(5), drop_out: 0.0 };
         let some = Conditions { participation: some, ..Conditions::default() };
         let mut job = job(20);
-        some.fit(&mut job).unwrap();
+        some.apply_to_job(&mut job).unwrap();
         assert_eq!(job.training.learning_rate, 4.0);
         let full = Conditions { protocol: Protocol::Full, ..some.clone() };
-        assert!(full.fit(&mut job).unwrap_err().contains("protocol: \"full\""));
+        assert!(full.apply_to_job(&mut job).unwrap_err().contains("protocol: \"full\""));
         let defence = Some(Defence::MedianOfGroups { groups: 3 });
         let few = Conditions { defence, ..some };
-        assert!(few.fit(&mut job).unwrap_err().contains("5 are asked"));
+        assert!(few.apply_to_job(&mut job).unwrap_err().contains("5 are asked"));
         let real = Conditions { protocol: Protocol::Full, ..Conditions::default() };
-        assert_eq!(real.fit(&mut job), Ok(()));
+        assert_eq!(real.apply_to_job(&mut job), Ok(()));
     }
 }

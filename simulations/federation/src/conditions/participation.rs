@@ -8,13 +8,13 @@ use statrs::distribution::{Binomial, DiscreteCDF};
 use tributary_job::spec::{OptimiserKind, PrivacyMode};
 use tributary_job::{JobSpec, Plan};
 
-use crate::draws::{below, stream, uniform};
+use crate::draws::{stream, uniform, uniform_below};
 
 /// Maximum expected number of rounds per job in which dropouts leave too few survivors.
-const TOO_FEW: f64 = 1e-3;
+const MAX_EXPECTED_FAILED_ROUNDS: f64 = 1e-3;
 
 /// Minimum adaptivity constant `tau` of a server optimiser.
-const LEAST_TAU: f32 = 1e-9;
+const MIN_TAU: f32 = 1e-9;
 
 /// The `[participation]` section of a scenario. By default, every agency participates in every round.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
@@ -31,21 +31,21 @@ impl Participation {
     /// Returns a round's cohort in roster order, excluding the `crashed` agencies. The draw depends only on the seed
     /// and the round.
     #[must_use]
-    pub fn cohort(&self, agencies: usize, away: &[usize], round: u32, seed: u64) -> Vec<usize> {
+    pub fn cohort(&self, agencies: usize, crashed: &[usize], round: u32, seed: u64) -> Vec<usize> {
         let mut present = vec![true; agencies];
-        for agency in away {
+        for agency in crashed {
             present.get_mut(*agency).into_iter().for_each(|present| *present = false);
         }
-        let there = (0..agencies).filter(|agency| present[*agency]);
-        let mut left = there.clone().count();
+        let available = (0..agencies).filter(|agency| present[*agency]);
+        let mut left = available.clone().count();
         let mut wanted = self.cohort.unwrap_or(left).min(left);
         if wanted == left {
-            return there.collect();
+            return available.collect();
         }
         // Selection sampling (Knuth, The Art of Computer Programming, 3.4.2, Algorithm S).
         let mut rng = stream(seed, "cohort", &[u64::from(round)]);
-        let taken = there.filter(|_| {
-            let is_taken = below(&mut rng, left) < wanted;
+        let taken = available.filter(|_| {
+            let is_taken = uniform_below(&mut rng, left) < wanted;
             left -= 1;
             wanted -= usize::from(is_taken);
             is_taken
@@ -55,7 +55,7 @@ impl Participation {
 
     /// Returns the cohort members that drop out during a round. At least one member survives.
     #[must_use]
-    pub fn lost(&self, cohort: &[usize], round: u32, seed: u64) -> Vec<usize> {
+    pub fn dropouts(&self, cohort: &[usize], round: u32, seed: u64) -> Vec<usize> {
         if self.drop_out <= 0.0 {
             return Vec::new();
         }
@@ -76,7 +76,7 @@ impl Participation {
 
     /// Returns the cohort size for a roster of `agencies`.
     #[must_use]
-    pub fn asked(&self, agencies: usize) -> usize {
+    pub fn cohort_size(&self, agencies: usize) -> usize {
         self.cohort.unwrap_or(agencies).min(agencies)
     }
 
@@ -105,7 +105,8 @@ impl Participation {
         let (agencies, mode) = (job.agencies.len(), job.privacy.mode);
         // Thresholds do not depend on record counts. Other errors are reported once the records have been counted.
         let Ok(plan) = Plan::expected(job, &vec![1000; agencies], false) else { return Ok(()) };
-        let (least, asked) = (usize::from(plan.thresholds.u_min), self.asked(agencies));
+        let (min_survivors, cohort_size) =
+            (usize::from(plan.thresholds.u_min), self.cohort_size(agencies));
         let advice = match mode {
             PrivacyMode::Central => "it relies on every agency's noise".to_owned(),
             _ => format!(
@@ -115,22 +116,22 @@ impl Participation {
             ),
         };
         let mode = mode.name();
-        let Some(spare) = asked.checked_sub(least) else {
+        let Some(spare) = cohort_size.checked_sub(min_survivors) else {
             return Err(format!(
-                "participation.cohort: {asked} agencies are asked, and mode {mode:?} opens no sum of fewer than \
-                 {least}: {advice}"
+                "participation.cohort: {cohort_size} agencies are asked, and mode {mode:?} opens no sum of fewer than \
+                 {min_survivors}: {advice}"
             ));
         };
-        let law = Binomial::new(self.drop_out, asked as u64).map_err(|e| e.to_string())?;
-        let often = law.sf(spare as u64);
-        if often * f64::from(job.training.rounds) > TOO_FEW {
-            let often = if often > 0.5 {
+        let law = Binomial::new(self.drop_out, cohort_size as u64).map_err(|e| e.to_string())?;
+        let failure_rate = law.sf(spare as u64);
+        if failure_rate * f64::from(job.training.rounds) > MAX_EXPECTED_FAILED_ROUNDS {
+            let failure_rate = if failure_rate > 0.5 {
                 "most rounds".to_owned()
             } else {
-                format!("one round of {:.0}", 1.0 / often)
+                format!("one round of {:.0}", 1.0 / failure_rate)
             };
             return Err(format!(
-                "participation.drop_out: of {asked} agencies fewer than {least} would be left in {often}, and mode \
+                "participation.drop_out: of {cohort_size} agencies fewer than {min_survivors} would be left in {failure_rate}, and mode \
                  {mode:?} opens no such sum: {advice}"
             ));
         }
@@ -140,15 +141,15 @@ impl Participation {
     /// Rescales the job's rates so that the server's step uses the mean over the cohort, although the server divides by
     /// all agencies or their records. Does nothing while the learning rate is unset.
     pub(crate) fn average_over_cohort(&self, job: &mut JobSpec) {
-        let (agencies, asked) = (job.agencies.len(), self.asked(job.agencies.len()));
-        if asked == agencies || job.open.learning_rate() {
+        let (agencies, cohort_size) = (job.agencies.len(), self.cohort_size(job.agencies.len()));
+        if cohort_size == agencies || job.open.learning_rate() {
             return;
         }
-        let share = asked as f32 / agencies as f32;
+        let share = cohort_size as f32 / agencies as f32;
         let training = &mut job.training;
         match &mut training.server {
             // Scaling `tau` by the same factor as the gradient leaves the step unchanged.
-            Some(rule) => rule.tau = (rule.tau * share).max(LEAST_TAU),
+            Some(rule) => rule.tau = (rule.tau * share).max(MIN_TAU),
             None if training.optimiser == OptimiserKind::Adam => {}
             None => {
                 training.learning_rate /= share;
@@ -171,13 +172,13 @@ mod tests {
         job
     }
 
-    fn of(cohort: Option<usize>, drop_out: f64) -> Participation {
+    fn with_cohort(cohort: Option<usize>, drop_out: f64) -> Participation {
         Participation { cohort, drop_out }
     }
 
     #[test]
     fn a_cohort_is_drawn_anew_and_fairly() {
-        let some = of(Some(5), 0.0);
+        let some = with_cohort(Some(5), 0.0);
         let mut seen = [0; 20];
         for round in 0..2000 {
             let cohort = some.cohort(20, &[], round, 7);
@@ -192,45 +193,47 @@ mod tests {
     #[test]
     fn who_is_away_is_not_asked() {
         assert_eq!(Participation::default().cohort(5, &[1, 9], 0, 1), [0, 2, 3, 4]);
-        assert!((0..50).all(|round| !of(Some(3), 0.0).cohort(5, &[1], round, 1).contains(&1)));
-        assert_eq!(of(Some(4), 0.0).cohort(5, &[0, 1], 0, 1), [2, 3, 4]);
+        assert!(
+            (0..50).all(|round| !with_cohort(Some(3), 0.0).cohort(5, &[1], round, 1).contains(&1))
+        );
+        assert_eq!(with_cohort(Some(4), 0.0).cohort(5, &[0, 1], 0, 1), [2, 3, 4]);
     }
 
     #[test]
     fn as_many_are_lost_as_chance_has_it() {
         let cohort: Vec<usize> = (10..60).collect();
-        let lost = |round| of(None, 0.1).lost(&cohort, round, 5);
+        let lost = |round| with_cohort(None, 0.1).dropouts(&cohort, round, 5);
         let all: usize = (0..400).map(|round| lost(round).len()).sum();
         assert!((1800..2200).contains(&all), "{all} of 20000");
         assert!(lost(1).iter().all(|agency| cohort.contains(agency)) && lost(1) == lost(1));
-        assert!(of(None, 0.0).lost(&cohort, 1, 5).is_empty());
-        assert!((0..200).all(|round| of(None, 0.9).lost(&[1, 2], round, 5).len() < 2));
+        assert!(with_cohort(None, 0.0).dropouts(&cohort, 1, 5).is_empty());
+        assert!((0..200).all(|round| with_cohort(None, 0.9).dropouts(&[1, 2], round, 5).len() < 2));
     }
 
     #[test]
     fn a_private_sum_needs_its_survivors() {
         // With the toy job's settings, a fifth of 100 agencies may drop out, and the quorum is 61.
-        assert_eq!(of(Some(80), 0.0).check(&job(100)), Ok(()));
-        let error = of(Some(50), 0.0).check(&job(100)).unwrap_err();
+        assert_eq!(with_cohort(Some(80), 0.0).check(&job(100)), Ok(()));
+        let error = with_cohort(Some(50), 0.0).check(&job(100)).unwrap_err();
         assert!(
             error.contains("no sum of fewer than 80") && error.contains("down to 61"),
             "{error}"
         );
-        let error = of(None, 0.2).check(&job(100)).unwrap_err();
+        let error = with_cohort(None, 0.2).check(&job(100)).unwrap_err();
         assert!(error.contains("drop_out") && error.contains("fewer than 80"), "{error}");
-        let error = of(Some(80), 0.1).check(&job(100)).unwrap_err();
+        let error = with_cohort(Some(80), 0.1).check(&job(100)).unwrap_err();
         assert!(error.contains("fewer than 80 would be left in most rounds"), "{error}");
         let mut open = job(100);
         open.secure_aggregation.dropout_fraction = 0.39;
-        assert_eq!(of(None, 0.1).check(&open), Ok(()));
+        assert_eq!(with_cohort(None, 0.1).check(&open), Ok(()));
         open.privacy.mode = PrivacyMode::None;
         open.privacy.epsilon = None;
-        assert_eq!(of(Some(3), 0.5).check(&open), Ok(()));
+        assert_eq!(with_cohort(Some(3), 0.5).check(&open), Ok(()));
         for (wrong, expected) in [
-            (of(Some(2), 0.0), "participation.cohort: 2: between 3 and 100"),
-            (of(Some(101), 0.0), "participation.cohort"),
-            (of(None, 1.0), "participation.drop_out"),
-            (of(None, f64::NAN), "participation.drop_out"),
+            (with_cohort(Some(2), 0.0), "participation.cohort: 2: between 3 and 100"),
+            (with_cohort(Some(101), 0.0), "participation.cohort"),
+            (with_cohort(None, 1.0), "participation.drop_out"),
+            (with_cohort(None, f64::NAN), "participation.drop_out"),
         ] {
             assert!(wrong.check(&open).unwrap_err().contains(expected));
         }
@@ -239,23 +242,23 @@ mod tests {
     #[test]
     fn the_mean_is_over_the_cohort() {
         let mut sgd = job(20);
-        of(Some(5), 0.0).average_over_cohort(&mut sgd);
+        with_cohort(Some(5), 0.0).average_over_cohort(&mut sgd);
         assert_eq!(
             (sgd.training.learning_rate, sgd.training.final_learning_rate),
             (4.0, Some(1.2))
         );
         let mut same = job(20);
-        of(None, 0.1).average_over_cohort(&mut same);
+        with_cohort(None, 0.1).average_over_cohort(&mut same);
         assert_eq!(same, job(20));
         // Adam's step size does not scale with the gradient.
         let mut adam = job(20);
         adam.training.optimiser = OptimiserKind::Adam;
         let before = adam.clone();
-        of(Some(5), 0.0).average_over_cohort(&mut adam);
+        with_cohort(Some(5), 0.0).average_over_cohort(&mut adam);
         assert_eq!(adam, before);
         let rule: ServerRule = toml::from_str("rule = \"yogi\"\ntau = 0.01").unwrap();
         adam.training.server = Some(rule);
-        of(Some(5), 0.0).average_over_cohort(&mut adam);
+        with_cohort(Some(5), 0.0).average_over_cohort(&mut adam);
         assert_eq!(adam.training.server.map(|rule| rule.tau), Some(0.0025));
         assert_eq!(adam.training.learning_rate, 1.0);
     }

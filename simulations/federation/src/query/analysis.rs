@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use tributary_data::query::survey::Most;
+use tributary_data::query::survey::DistinctLimits;
 use tributary_data::source::column_key;
 use tributary_dp::{DiscreteGaussian, SecretRng};
 use tributary_job::analyses::{PublishedSum, Sensitivity, Table, sum_units};
@@ -13,16 +13,16 @@ use tributary_job::{OperationPlan, Plan};
 use tributary_sql::Cost;
 use tributary_statistics::{AnalysisQuestion, Finished, Outcome, Schema, unknown_column};
 
-use super::files::{Tables, each};
-use super::notes::left_out;
+use super::files::{Tables, map_agencies};
+use super::notes::omission_notes;
 use super::release::simulated_job;
 use super::table::{AgencyTable, FileSettings};
-use super::{accounting, agency_rng};
+use super::{accounting_error, agency_rng};
 use crate::error::SimulationError;
 use crate::parallel;
 
 /// Distinct values that are kept of a column. Of numbers, enough to see whether most columns hold whole ones.
-const DISTINCT_VALUES: Most = Most { numbers: 1 << 15, texts: MAX_VALUES };
+const DISTINCT_VALUES: DistinctLimits = DistinctLimits { numbers: 1 << 15, texts: MAX_VALUES };
 
 /// A folder with a subfolder for each agency, and how to read it.
 #[derive(Debug, Clone, clap::Args)]
@@ -91,20 +91,22 @@ impl LocalFiles {
                 .map_err(with_causes);
         }
 
-        let read =
-            each(&tables.agencies, |table| table.read_analysis(&query, &mut self.rng(table, 0)?))?;
+        let read = map_agencies(&tables.agencies, |table| {
+            table.read_analysis(&query, &mut self.rng(table, 0)?)
+        })?;
         let (rows, counted): (Vec<Table>, Vec<_>) = read.into_iter().unzip();
-        notes.extend(left_out(&query, &tables, &counted));
+        notes.extend(omission_notes(&query, &tables, &counted));
         let rows = rows.into_iter().enumerate().map(|(agency, table)| table.at_agency(agency));
         let members: Vec<_> = tables.agencies.iter().zip(rows).collect();
         let outcome = self.run_rounds(&query, &members, plan.as_ref().map(Plan::main))?;
         let report = question.request.finish(&schema, &outcome).map_err(with_causes)?;
-        let cost = plan.as_ref().map(Cost::from_plan).transpose().map_err(accounting)?.flatten();
+        let cost =
+            plan.as_ref().map(Cost::from_plan).transpose().map_err(accounting_error)?.flatten();
         let privacy = match cost {
             Some(cost) => format!("Cost to each real agency: {cost}."),
             None => "No noise was added, so nothing is protected.".to_owned(),
         };
-        let rows = tributary_value::number::thousands(survey.rows.iter().sum::<u64>());
+        let rows = tributary_value::number::format_thousands(survey.rows.iter().sum::<u64>());
         let footer = format!("{} simulated agencies, {rows} rows. {privacy}", agencies.len());
         Ok(Finished { report, agencies, cost, job: None, footer })
     }
@@ -124,7 +126,7 @@ impl LocalFiles {
             .ok_or_else(|| SimulationError::settings("the query is not an analysis"))?;
         let sampler = operation.and_then(OperationPlan::release).map(|release| release.sampler());
         let noise: Option<(&OperationPlan, DiscreteGaussian)> =
-            operation.zip(sampler.transpose().map_err(accounting)?);
+            operation.zip(sampler.transpose().map_err(accounting_error)?);
         let sensitivity = if noise.is_some() { Sensitivity::One } else { Sensitivity::Unbounded };
         let mut sums: Vec<PublishedSum> = Vec::new();
         for round in 1..=shape.rounds {

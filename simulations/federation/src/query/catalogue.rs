@@ -7,7 +7,7 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use serde::Serialize;
-use tributary_data::query::survey::Most;
+use tributary_data::query::survey::DistinctLimits;
 use tributary_data::source::{column_key, table_name};
 use tributary_job::catalogue::{CategoryCard, ColumnCard, DateCard, NumberCard};
 use tributary_job::query::{MAX_VALUES, TimeUnit};
@@ -20,7 +20,7 @@ use crate::error::SimulationError;
 use crate::tables::own_tables::{NumberColumns, TableFile, has_table_name, with_options};
 use crate::tables::text_table::{TextTable, add_line, cells};
 
-const DISTINCT_VALUES: Most = Most { numbers: MAX_VALUES, texts: MAX_VALUES };
+const DISTINCT_VALUES: DistinctLimits = DistinctLimits { numbers: MAX_VALUES, texts: MAX_VALUES };
 
 /// One agency's table.
 #[derive(Debug, Clone, Serialize)]
@@ -91,7 +91,7 @@ fn read(
     let mut tables = Tables::find(folder, table, settings)?;
     let mut described = Vec::new();
     for own in std::mem::take(&mut tables.agencies) {
-        let file = settings.tables.unseen(own.path()).map_err(with_options)?;
+        let file = settings.tables.file_from_settings(own.path()).map_err(with_options)?;
         let names = TextTable::open(&file).map_err(with_options)?.names().to_vec();
         let (agency, dataset) = (own.agency.clone(), table_name(own.path()));
         tables.agencies = vec![own];
@@ -131,7 +131,7 @@ fn column_card(kind: Kind) -> ColumnCard {
 
 /// The result of [`pool`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Pooled {
+pub struct PooledTable {
     /// The added column that names each row's agency.
     pub site: String,
     /// Columns that are left out because some agency lacks them.
@@ -147,7 +147,7 @@ pub fn pool(
     table: &str,
     settings: &FileSettings,
     out: &Path,
-) -> Result<Pooled, SimulationError> {
+) -> Result<PooledTable, SimulationError> {
     settings.check()?;
     let mut files = Vec::new();
     for own in Tables::find(folder, table, settings)?.agencies {
@@ -176,7 +176,7 @@ pub fn pool(
         // original error.
         let _ = std::fs::remove_file(out);
     })?;
-    Ok(Pooled { site, left_out: left_out.into_iter().cloned().collect() })
+    Ok(PooledTable { site, left_out: left_out.into_iter().cloned().collect() })
 }
 
 fn write_rows(
@@ -237,7 +237,10 @@ mod tests {
         let (root, settings) = (folder(), FileSettings::default());
         let out = root.path().join("pooled.csv");
         let pooled = pool(root.path(), "visits", &settings, &out).unwrap();
-        assert_eq!(pooled, Pooled { site: "agency_folder".into(), left_out: vec!["extra".into()] });
+        assert_eq!(
+            pooled,
+            PooledTable { site: "agency_folder".into(), left_out: vec!["extra".into()] }
+        );
         assert!(pool(root.path(), "visits", &settings, &out).is_err());
         let expected = "age,agency,agency_folder\n1.5,a,east\n2.25,b,east\n7,c,north\n";
         assert_eq!(fs::read_to_string(&out).unwrap(), expected);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
-use tributary_data::query::survey::{self, Most, Profile};
+use tributary_data::query::survey::{self, DistinctLimits, Profile};
 use tributary_data::source::table_name;
 use tributary_job::query::TimeUnit;
 use tributary_settings::nearest::nearest;
@@ -21,7 +21,7 @@ pub(super) struct Tables {
     /// The tables, sorted by agency name.
     pub(super) agencies: Vec<AgencyTable>,
     /// Folders without such a table.
-    without: Vec<String>,
+    without_table: Vec<String>,
 }
 
 /// The combined survey of all agencies' tables.
@@ -38,14 +38,14 @@ pub struct TableSurvey {
 impl TableSurvey {
     /// Returns the columns that are empty at every agency. For files without a header, this may indicate a mistyped
     /// name.
-    pub fn empty(&self) -> impl Iterator<Item = &str> {
+    pub fn empty_columns(&self) -> impl Iterator<Item = &str> {
         let nothing = Kind::texts(Some(Vec::new()));
         let empty = self.columns.iter().filter(move |(_, kind)| *kind == nothing);
         empty.map(|(name, _)| name.as_str())
     }
 }
 
-fn data(problem: String) -> SimulationError {
+fn data_error(problem: String) -> SimulationError {
     SimulationError::Data(problem)
 }
 
@@ -88,7 +88,7 @@ impl Tables {
                 [first, second, ..] => {
                     let (agency, first) = (name(&agency), name(first));
                     let second = name(second);
-                    return Err(data(format!(
+                    return Err(data_error(format!(
                         "{agency} has {first} and {second}: which is the table {table}? Move one away"
                     )));
                 }
@@ -98,20 +98,22 @@ impl Tables {
         if agencies.is_empty() {
             let meant = nearest(table, others.iter().map(String::as_str));
             let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
-            return Err(data(format!(
+            return Err(data_error(format!(
                 "no agency has a table {table}{meant}: {} needs a folder for each agency with {table}.csv in it (or \
                  .parquet, .jsonl, .xlsx, .csv.gz, .zip)",
                 folder.display()
             )));
         }
-        Ok(Self { agencies, without })
+        Ok(Self { agencies, without_table: without })
     }
 
     /// Returns a note on the agencies that lack the table.
     pub(super) fn notes(&self) -> Vec<String> {
-        match self.without.is_empty() {
+        match self.without_table.is_empty() {
             true => Vec::new(),
-            false => vec![format!("without {}, which have no such table", self.without.join(", "))],
+            false => {
+                vec![format!("without {}, which have no such table", self.without_table.join(", "))]
+            }
         }
     }
 
@@ -131,8 +133,8 @@ impl Tables {
         let problems: Vec<String> = self.agencies.iter().filter_map(problem).collect();
         match problems.as_slice() {
             [] => Ok(()),
-            [one] => Err(data(one.clone())),
-            all => Err(data(format!("{} agencies\n  {}", all.len(), all.join("\n  ")))),
+            [one] => Err(data_error(one.clone())),
+            all => Err(data_error(format!("{} agencies\n  {}", all.len(), all.join("\n  ")))),
         }
     }
 
@@ -143,18 +145,19 @@ impl Tables {
     pub(super) fn survey(
         &mut self,
         columns: &[String],
-        most: Most,
+        limits: DistinctLimits,
         settings: &FileSettings,
     ) -> Result<TableSurvey, SimulationError> {
-        let surveys = each(&self.agencies, |table| table.survey(columns, most, settings))?;
+        let surveys =
+            map_agencies(&self.agencies, |table| table.survey(columns, limits, settings))?;
         let (tables, surveys): (Vec<_>, Vec<_>) = surveys.into_iter().unzip();
         self.agencies = tables;
         let rows = surveys.iter().map(|seen| seen.rows).collect();
-        let mut profiles = vec![Profile::new(most); columns.len()];
+        let mut profiles = vec![Profile::new(limits); columns.len()];
         for seen in surveys {
-            profiles.iter_mut().zip(seen.columns).for_each(|(all, own)| all.join(own));
+            profiles.iter_mut().zip(seen.columns).for_each(|(all, own)| all.merge(own));
         }
-        let names: Vec<String> = columns.iter().map(|column| self.own_name(column)).collect();
+        let names: Vec<String> = columns.iter().map(|column| self.canonical_name(column)).collect();
         let remarks =
             names.iter().zip(&profiles).filter_map(|(name, profile)| remark(name, profile));
         let remarks = remarks.collect();
@@ -166,7 +169,7 @@ impl Tables {
     }
 
     /// A column's name as the first table has it.
-    fn own_name(&self, column: &str) -> String {
+    fn canonical_name(&self, column: &str) -> String {
         let names = self.agencies.first().map(AgencyTable::names).unwrap_or_default();
         let alike = || names.iter().find(|name| name.to_lowercase() == column.to_lowercase());
         let own = names.iter().find(|name| *name == column).or_else(alike);
@@ -180,20 +183,20 @@ fn remark(name: &str, profile: &Profile) -> Option<String> {
         return Some(format!("{name} has amounts in {currencies}, and no sum or range of these"));
     }
     if let survey::Kind::Texts { values: Some(values), .. } = profile.kind()
-        && let Some((one, other)) = twins(&values)
+        && let Some((one, other)) = case_variants(&values)
     {
         return Some(format!(
             "{one} and {other} are two values of {name}, as they are in every table"
         ));
     }
-    let gap = String::from_utf8_lossy(profile.gaps()?).into_owned();
+    let gap = String::from_utf8_lossy(profile.missing_markers()?).into_owned();
     Some(format!(
         "{gap} counts as a value of {name}. If it marks a missing value, use --missing {gap}"
     ))
 }
 
 /// Two values that differ in the case of their letters alone.
-fn twins(values: &[String]) -> Option<(&String, &String)> {
+fn case_variants(values: &[String]) -> Option<(&String, &String)> {
     let mut seen = HashMap::new();
     values.iter().find_map(|value| Some((seen.insert(fold(value), value)?, value)))
 }
@@ -205,12 +208,12 @@ fn kind(profile: &Profile) -> Kind {
             let max = if max > min { max } else { min + (min.abs() * 1e-6).max(1.0) };
             Kind::Number { min, max, values }
         }
-        survey::Kind::Truth => Kind::Truth,
-        survey::Kind::Days(span) => Kind::Days(days(span)),
+        survey::Kind::Boolean => Kind::Truth,
+        survey::Kind::Dates(span) => Kind::Days(days(span)),
         survey::Kind::Texts { values, numbers, days: span } => {
             Kind::Text { values, numbers, days: span.map(days) }
         }
-        survey::Kind::Nothing => Kind::texts(Some(Vec::new())),
+        survey::Kind::Empty => Kind::texts(Some(Vec::new())),
     }
 }
 
@@ -220,7 +223,7 @@ fn days(span: survey::Span) -> Days {
 }
 
 /// Runs `work` for each agency in parallel, and returns the results in order.
-pub(super) fn each<T: Send>(
+pub(super) fn map_agencies<T: Send>(
     agencies: &[AgencyTable],
     work: impl Fn(&AgencyTable) -> Result<T, SimulationError> + Sync,
 ) -> Result<Vec<T>, SimulationError> {

@@ -14,22 +14,22 @@ mod table;
 
 use std::path::PathBuf;
 
-use tributary_data::query::survey::Most;
+use tributary_data::query::survey::DistinctLimits;
 use tributary_dp::{DpError, Release, SecretRng};
 use tributary_job::Version;
 use tributary_job::query::{Accuracy, Answer, Grid, Key, MAX_VALUES, Person, QuerySpec};
-use tributary_sql::{Cost, Forecast, Options, Question, Refusal, Schema, show};
+use tributary_sql::{Cost, Forecast, Options, ParsedQuery, Refusal, Schema, show};
 
 pub use self::analysis::LocalFiles;
-use self::files::{TableSurvey, Tables, each};
-use self::notes::{explained, left_out};
+use self::files::{TableSurvey, Tables, map_agencies};
+use self::notes::{explain_refusal, omission_notes};
 use self::release::release;
 pub use self::table::FileSettings;
-use self::table::{AgencyTable, Counted};
+use self::table::{AgencyCounts, AgencyTable};
 use crate::error::SimulationError;
 
 /// Limits on the distinct values per column for exact answers.
-const EXACT: Most = Most { numbers: 1 << 20, texts: 1 << 16 };
+const EXACT_VALUE_LIMITS: DistinctLimits = DistinctLimits { numbers: 1 << 20, texts: 1 << 16 };
 
 /// A simulated query with its data and privacy settings.
 #[derive(Debug, Clone)]
@@ -66,7 +66,7 @@ pub struct QueryResult {
 impl QueryResult {
     /// Formats the answer as a text table, with a line about agencies and cost.
     pub fn table(&self) -> String {
-        let rows = tributary_value::number::thousands(self.rows);
+        let rows = tributary_value::number::format_thousands(self.rows);
         let cost = self.cost.map(|cost| format!(" Cost to each agency: {cost}."));
         let cost = cost.unwrap_or_default();
         format!("{}{} agencies, {rows} rows.{cost}\n", show::table(&self.answer), self.agencies)
@@ -93,19 +93,19 @@ impl QueryRequest {
         let (counted, answer, cost) = match self.noise > 0.0 {
             true => {
                 let release = release(&spec, agencies, &rows)?;
-                let spec = spec.clone().weighed(Version::NEWEST);
-                let (counted, total) = self.noisy(&spec, &tables, &release)?;
-                notes.extend(spec.person.as_ref().map(|who| who.in_words(Version::NEWEST)));
-                let answer = spec.answer(&total, Accuracy::of(&release, agencies));
-                (counted, answer, Some(Cost::of(&release).map_err(accounting)?))
+                let spec = spec.clone().with_person_weights(Version::NEWEST);
+                let (counted, total) = self.noisy_sum(&spec, &tables, &release)?;
+                notes.extend(spec.person.as_ref().map(|who| who.describe(Version::NEWEST)));
+                let answer = spec.answer(&total, Accuracy::from_release(&release, agencies));
+                (counted, answer, Some(Cost::from_release(&release).map_err(accounting_error)?))
             }
             false => {
                 let grid = Grid::finest(rows.iter().sum());
-                let (counted, total) = self.exact(&spec, &tables, grid)?;
+                let (counted, total) = self.exact_sum(&spec, &tables, grid)?;
                 (counted, spec.answer(&total, Accuracy::exact(grid)), None)
             }
         };
-        notes.extend(left_out(&spec, &tables, &counted));
+        notes.extend(omission_notes(&spec, &tables, &counted));
         let answer = answer.map_err(SimulationError::settings)?;
         Ok(QueryResult { answer, agencies, rows: rows.iter().sum(), cost, notes })
     }
@@ -116,56 +116,67 @@ impl QueryRequest {
     /// As [`QueryRequest::answer`], and without noise.
     pub fn plan(&self) -> Result<(Forecast, Vec<String>), SimulationError> {
         if self.noise == 0.0 {
-            let problem = "--plan shows the privacy cost of a noisy answer, and --noise 0 adds no noise";
+            let problem =
+                "--plan shows the privacy cost of a noisy answer, and --noise 0 adds no noise";
             return Err(SimulationError::Settings(problem.to_owned()));
         }
         let PreparedQuery { spec, tables, rows, notes } = self.prepare(true)?;
         let agencies = tables.agencies.len();
         let release = release(&spec, agencies, &rows)?;
-        Ok((Forecast::of(&spec, &release, agencies).map_err(accounting)?, notes))
+        Ok((Forecast::new(&spec, &release, agencies).map_err(accounting_error)?, notes))
     }
 
     /// Parses the query, surveys its columns and compiles it.
-    fn prepare(&self, plans: bool) -> Result<PreparedQuery, SimulationError> {
+    fn prepare(&self, plan_only: bool) -> Result<PreparedQuery, SimulationError> {
         let settings = SimulationError::Settings;
         if self.noise != 0.0 && !(0.1..=1e6).contains(&self.noise) {
-            return Err(settings("--noise must be 0, or a noise multiplier from 0.1 to 1e6".to_owned()));
+            return Err(settings(
+                "--noise must be 0, or a noise multiplier from 0.1 to 1e6".to_owned(),
+            ));
         }
         self.files.check()?;
-        let question = Question::parse(&self.sql).map_err(|e| settings(e.to_string()))?;
+        let question = ParsedQuery::parse(&self.sql).map_err(|e| settings(e.to_string()))?;
         let mut tables = Tables::find(&self.data, question.table(), &self.files)?;
         let mut notes = tables.notes();
         let person = self.person.as_ref().map(|person| person.column.clone());
         let columns = question.columns();
         tables.check(columns.iter().chain(&person))?;
         let exact = self.noise == 0.0;
-        let most = if exact { EXACT } else { Most { numbers: MAX_VALUES, texts: MAX_VALUES } };
-        let seen = match plans && columns.is_empty() {
+        let limits = if exact {
+            EXACT_VALUE_LIMITS
+        } else {
+            DistinctLimits { numbers: MAX_VALUES, texts: MAX_VALUES }
+        };
+        let survey = match plan_only && columns.is_empty() {
             true => TableSurvey::default(),
-            false => tables.survey(&columns, most, &self.files)?,
+            false => tables.survey(&columns, limits, &self.files)?,
         };
         notes.extend(tables.agencies.iter().flat_map(|table| table.remarks.clone()));
-        notes.extend(seen.remarks.clone());
-        notes.extend(seen.empty().map(|name| format!("no agency has a value in column {name}")));
-        let refused = |refusal: Refusal| settings(explained(&refusal, &tables, &seen));
-        let schema = Schema::new(seen.columns.clone());
+        notes.extend(survey.remarks.clone());
+        notes.extend(
+            survey.empty_columns().map(|name| format!("no agency has a value in column {name}")),
+        );
+        let refused = |refusal: Refusal| settings(explain_refusal(&refusal, &tables, &survey));
+        let schema = Schema::new(survey.columns.clone());
         let (noise_multiplier, person) = (self.noise, self.person.clone());
         let mut options = Options { noise_multiplier, person, ..Options::default() };
         if !exact {
-            let (spec, remarks) = question.ask_with_remarks(&schema, &options).map_err(refused)?;
+            let (spec, remarks) =
+                question.compile_with_remarks(&schema, &options).map_err(refused)?;
             notes.extend(remarks);
             spec.validate().map_err(|e| settings(e.to_string()))?;
-            return Ok(PreparedQuery { spec, tables, rows: seen.rows, notes });
+            return Ok(PreparedQuery { spec, tables, rows: survey.rows, notes });
         }
         // Without noise, the rows per person need no limit.
         options.person.iter_mut().for_each(|person| person.records = u32::MAX);
-        options.takes_unknown = true;
-        let finest = Options { most_values: EXACT.numbers, ..options.clone() };
+        options.allows_unknown_values = true;
+        let finest = Options { max_values: EXACT_VALUE_LIMITS.numbers, ..options.clone() };
         let fits = |spec: &QuerySpec| spec.layout().is_some();
-        let (mut spec, remarks) = question.ask_with_remarks(&schema, &finest).map_err(refused)?;
+        let (mut spec, remarks) =
+            question.compile_with_remarks(&schema, &finest).map_err(refused)?;
         notes.extend(remarks);
         if !fits(&spec) {
-            spec = question.ask(&schema, &options).map_err(refused)?;
+            spec = question.compile(&schema, &options).map_err(refused)?;
         }
         if !fits(&spec) {
             let problem = "too many groups for one answer: use fewer columns or wider bands";
@@ -178,23 +189,23 @@ impl QueryRequest {
                 ));
             }
         }
-        Ok(PreparedQuery { spec, tables, rows: seen.rows, notes })
+        Ok(PreparedQuery { spec, tables, rows: survey.rows, notes })
     }
 
     /// Returns each agency's counts, and the sum of their vectors with their noise shares.
-    fn noisy(
+    fn noisy_sum(
         &self,
         spec: &QuerySpec,
         tables: &Tables,
         release: &Release,
-    ) -> Result<(Vec<Counted>, Vec<i64>), SimulationError> {
+    ) -> Result<(Vec<AgencyCounts>, Vec<i64>), SimulationError> {
         let grid = release.grid().unwrap_or(Grid::finest(u64::MAX));
         let mut total = vec![0_u32; release.parameters.dimension];
-        let sent = each(&tables.agencies, |table| {
+        let sent = map_agencies(&tables.agencies, |table| {
             let mut rng = self.generator(table)?;
             let mut counted = table.count(spec, grid, &mut rng)?;
             let sums = std::mem::take(&mut counted.sums.sums);
-            Ok((counted, release.noisy_sums(sums, &mut rng).map_err(accounting)?))
+            Ok((counted, release.noisy_sums(sums, &mut rng).map_err(accounting_error)?))
         })?;
         let (counted, vectors): (Vec<_>, Vec<_>) = sent.into_iter().unzip();
         for vector in vectors {
@@ -203,16 +214,17 @@ impl QueryRequest {
         Ok((counted, tributary_dp::from_lanes(&total, release.lane_bits)))
     }
 
-    fn exact(
+    fn exact_sum(
         &self,
         spec: &QuerySpec,
         tables: &Tables,
         grid: Grid,
-    ) -> Result<(Vec<Counted>, Vec<i64>), SimulationError> {
-        let counted =
-            each(&tables.agencies, |table| table.count(spec, grid, &mut self.generator(table)?))?;
+    ) -> Result<(Vec<AgencyCounts>, Vec<i64>), SimulationError> {
+        let counted = map_agencies(&tables.agencies, |table| {
+            table.count(spec, grid, &mut self.generator(table)?)
+        })?;
         let mut total = vec![0_i64; counted.first().map_or(0, |first| first.sums.sums.len())];
-        for Counted { sums, .. } in &counted {
+        for AgencyCounts { sums, .. } in &counted {
             total.iter_mut().zip(&sums.sums).for_each(|(sum, own)| *sum = sum.saturating_add(*own));
         }
         Ok((counted, total))
@@ -234,6 +246,6 @@ fn agency_rng(seed: Option<u64>, label: &str) -> Result<SecretRng, SimulationErr
     Ok(SecretRng::danger_deterministic(seed.0))
 }
 
-fn accounting(error: DpError) -> SimulationError {
+fn accounting_error(error: DpError) -> SimulationError {
     SimulationError::Settings(error.to_string())
 }

@@ -9,23 +9,23 @@ use tributary_sql::{Kind, Refusal};
 use tributary_value::calendar::Moment;
 
 use super::files::{TableSurvey, Tables};
-use super::table::{AgencyTable, Counted, column_label};
+use super::table::{AgencyCounts, AgencyTable, column_label};
 
 /// Maximum characters of a cell that a note quotes.
-const LONGEST: usize = 40;
+const MAX_QUOTED_CHARS: usize = 40;
 
 /// Counts of a column's cells that are valid numbers or dates, and of invalid cells.
 #[derive(Default)]
-struct Cells {
+struct CellCounts {
     numbers: u64,
     others: u64,
     /// The first invalid cell and its location.
     first: Option<(String, String)>,
 }
 
-impl Cells {
+impl CellCounts {
     /// Counts the cells of all agencies.
-    fn of(tables: &Tables, column: &str, are_days: bool) -> Result<Self, DataError> {
+    fn count(tables: &Tables, column: &str, are_days: bool) -> Result<Self, DataError> {
         let (mut cells, mut row, mut scratch) = (Self::default(), Row::default(), Vec::new());
         for agency in &tables.agencies {
             let mut table = agency.open()?;
@@ -33,18 +33,18 @@ impl Cells {
             let zone = table.zone();
             while table.next(&mut row)? {
                 let cell = match are_days {
-                    true => zone.day(row.cell(0)),
+                    true => zone.cell_seconds(row.cell(0)),
                     false => row.number(0),
                 };
                 match cell {
                     Number::Missing => {}
                     Number::Finite(_) => cells.numbers += 1,
-                    Number::Bad => {
+                    Number::Invalid => {
                         cells.others += 1;
                         cells.first.get_or_insert_with(|| {
                             let text = String::from_utf8_lossy(row.cell(0).text(&mut scratch));
-                            let text = text.chars().take(LONGEST).collect();
-                            (text, place(agency, row.line()))
+                            let text = text.chars().take(MAX_QUOTED_CHARS).collect();
+                            (text, format_location(agency, row.line()))
                         });
                     }
                 }
@@ -55,14 +55,14 @@ impl Cells {
 }
 
 /// Formats the location of a line in an agency's file.
-fn place(agency: &AgencyTable, line: u64) -> String {
+fn format_location(agency: &AgencyTable, line: u64) -> String {
     format!("{}: {}, line {line}", agency.agency, agency.path().display())
 }
 
 /// Returns a refusal's message, with hints where a column's type may differ from what the user expects.
-pub(super) fn explained(refusal: &Refusal, tables: &Tables, seen: &TableSurvey) -> String {
+pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &TableSurvey) -> String {
     let mut text = refusal.to_string();
-    for (name, kind) in &seen.columns {
+    for (name, kind) in &survey.columns {
         if !refusal.problem.contains(name.as_str()) {
             continue;
         }
@@ -74,14 +74,14 @@ pub(super) fn explained(refusal: &Refusal, tables: &Tables, seen: &TableSurvey) 
         let Kind::Text { values, .. } = kind else { continue };
         let remarks = tables.agencies.iter().flat_map(|agency| &agency.remarks);
         let own = column_label(name);
-        let remarks = remarks.filter(|remark| remark.contains(&own)).chain(&seen.remarks);
+        let remarks = remarks.filter(|remark| remark.contains(&own)).chain(&survey.remarks);
         remarks.for_each(|remark| text += &format!("\n  {remark}"));
         if values.as_ref().is_some_and(Vec::is_empty) {
             text += &format!("\n  no agency has a value in column {name}");
             continue;
         }
-        let Ok(Cells { numbers, others, first: Some((cell, place)) }) =
-            Cells::of(tables, name, false)
+        let Ok(CellCounts { numbers, others, first: Some((cell, place)) }) =
+            CellCounts::count(tables, name, false)
         else {
             continue;
         };
@@ -99,15 +99,19 @@ pub(super) fn explained(refusal: &Refusal, tables: &Tables, seen: &TableSurvey) 
 }
 
 /// Returns notes on the rows and cells that an answer omits.
-pub(super) fn left_out(spec: &QuerySpec, tables: &Tables, counted: &[Counted]) -> Vec<String> {
+pub(super) fn omission_notes(
+    spec: &QuerySpec,
+    tables: &Tables,
+    counted: &[AgencyCounts],
+) -> Vec<String> {
     let mut notes = Vec::new();
-    let nobodys = tables.agencies.iter().zip(counted).filter_map(|(agency, counted)| {
-        let (rows, line) = counted.of_nobody?;
-        Some((rows, place(agency, line)))
+    let unidentified = tables.agencies.iter().zip(counted).filter_map(|(agency, counted)| {
+        let (rows, line) = counted.unidentified?;
+        Some((rows, format_location(agency, line)))
     });
-    let nobodys: Vec<(u64, String)> = nobodys.collect();
-    if let (Some(person), Some((_, first))) = (&spec.person, nobodys.first()) {
-        let rows: u64 = nobodys.iter().map(|(rows, _)| rows).sum();
+    let unidentified: Vec<(u64, String)> = unidentified.collect();
+    if let (Some(person), Some((_, first))) = (&spec.person, unidentified.first()) {
+        let rows: u64 = unidentified.iter().map(|(rows, _)| rows).sum();
         notes.push(format!(
             "{rows} rows do not count: {} does not identify their person. The first is at {first}",
             person.column
@@ -115,7 +119,7 @@ pub(super) fn left_out(spec: &QuerySpec, tables: &Tables, counted: &[Counted]) -
     }
     for (agency, counted) in tables.agencies.iter().zip(counted) {
         if let Some((rows, line)) = counted.blank {
-            let first = place(agency, line);
+            let first = format_location(agency, line);
             notes.push(format!(
                 "{rows} rows without any value do not count, the first of them at {first}"
             ));
@@ -130,8 +134,8 @@ pub(super) fn left_out(spec: &QuerySpec, tables: &Tables, counted: &[Counted]) -
         Column::Text { .. } => None,
     });
     for (name, are_days) in read.collect::<BTreeSet<_>>() {
-        let cells = Cells::of(tables, name, are_days);
-        if let Ok(Cells { others, first: Some((cell, place)), .. }) = cells {
+        let cells = CellCounts::count(tables, name, are_days);
+        if let Ok(CellCounts { others, first: Some((cell, place)), .. }) = cells {
             let what = if are_days { "days" } else { "numbers" };
             notes.push(format!(
                 "{others} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({place})"

@@ -40,6 +40,6 @@ pub(super) fn simulated_job(
     let names: Vec<String> = (0..agencies).map(|agency| format!("agency{agency}")).collect();
     let declared = |agency: usize| rows.get(agency).map_or(ASSUMED_ROWS, |rows| (*rows).max(1));
     let declared: Vec<u64> = (0..agencies).map(declared).collect();
-    let job = JobSpec::question(spec.clone(), "table", &names, DELTA);
+    let job = JobSpec::from_query(spec.clone(), "table", &names, DELTA);
     Ok((job.map_err(SimulationError::settings)?, declared))
 }

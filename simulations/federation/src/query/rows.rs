@@ -7,11 +7,11 @@ use tributary_data::DataError;
 use tributary_data::source::survey::{ColumnSurvey, select_all};
 use tributary_data::source::{Batch, Number, Row, Table};
 
-use crate::tables::own_tables::telling;
+use crate::tables::own_tables::columns_to_survey;
 
 /// A table in which an unreadable row is an error. Batches carry no line numbers, so after reading batches the caller
-/// must call [`EveryRow::finish`] to get that error.
-pub(super) struct EveryRow<'a> {
+/// must call [`StrictTable::finish`] to get that error.
+pub(super) struct StrictTable<'a> {
     table: Box<dyn Table + 'a>,
     /// Whether the mapping may give cells other numeric values than their text.
     meanings: bool,
@@ -19,17 +19,17 @@ pub(super) struct EveryRow<'a> {
     persons: bool,
     columns: Vec<String>,
     /// Line of the first row without a person.
-    first_of_nobody: Option<u64>,
+    first_unidentified: Option<u64>,
     /// Whether any batch was read, and whether one may have had an unreadable row.
     had_batches: bool,
     had_unreadable: bool,
 }
 
-impl<'a> EveryRow<'a> {
+impl<'a> StrictTable<'a> {
     pub(super) fn new(table: Box<dyn Table + 'a>, meanings: bool, persons: bool) -> Self {
-        let (columns, first_of_nobody) = (Vec::new(), None);
+        let (columns, first_unidentified) = (Vec::new(), None);
         let (had_batches, had_unreadable) = (false, false);
-        Self { table, meanings, persons, columns, first_of_nobody, had_batches, had_unreadable }
+        Self { table, meanings, persons, columns, first_unidentified, had_batches, had_unreadable }
     }
 
     /// Returns the line of the first row without a person, once the table has been read with `unread` rows skipped.
@@ -37,15 +37,16 @@ impl<'a> EveryRow<'a> {
     pub(super) fn finish(
         self,
         unread: u64,
-        again: impl FnOnce() -> Result<Self, DataError>,
+        reopen: impl FnOnce() -> Result<Self, DataError>,
     ) -> Result<Option<u64>, DataError> {
         if !(self.had_unreadable || (self.had_batches && unread > 0)) {
-            return Ok(self.first_of_nobody);
+            return Ok(self.first_unidentified);
         }
-        let (mut table, mut row) = (again()?, Row::default());
+        let (mut table, mut row) = (reopen()?, Row::default());
         table.select(&self.columns)?;
-        while (self.had_unreadable || table.first_of_nobody.is_none()) && table.next(&mut row)? {}
-        Ok(table.first_of_nobody)
+        while (self.had_unreadable || table.first_unidentified.is_none()) && table.next(&mut row)? {
+        }
+        Ok(table.first_unidentified)
     }
 
     /// Replaces cells by their mapped numbers. The column survey parses text, and would not recognise `12,5` as a
@@ -55,7 +56,7 @@ impl<'a> EveryRow<'a> {
             return;
         }
         for at in 0..row.len() {
-            match row.meaning(at) {
+            match row.number_override(at) {
                 Some(Number::Finite(number)) if row.cell(at).number() != Number::Finite(number) => {
                     row.set_real(at, number);
                 }
@@ -66,8 +67,8 @@ impl<'a> EveryRow<'a> {
     }
 }
 
-impl Table for EveryRow<'_> {
-    fn below(&self) -> Option<&dyn Table> {
+impl Table for StrictTable<'_> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(self.table.as_ref())
     }
 
@@ -80,13 +81,13 @@ impl Table for EveryRow<'_> {
         if !self.table.next(row)? {
             return Ok(false);
         }
-        if let Some(error) = DataError::of_row(row) {
+        if let Some(error) = DataError::from_row(row) {
             return Err(error);
         }
         self.apply_meanings(row);
         let person = self.columns.len().checked_sub(1).filter(|_| self.persons);
-        if person.is_some_and(|at| !row.identifies(at)) {
-            self.first_of_nobody.get_or_insert(row.line());
+        if person.is_some_and(|at| !row.is_valid_identifier(at)) {
+            self.first_unidentified.get_or_insert(row.line());
         }
         Ok(true)
     }
@@ -97,46 +98,46 @@ impl Table for EveryRow<'_> {
         }
         self.had_batches = true;
         self.had_unreadable |= !batch.is_readable();
-        batch.fresh().for_each(|cells| self.apply_meanings(cells));
+        batch.new_cells().for_each(|cells| self.apply_meanings(cells));
         Ok(true)
     }
 }
 
 /// A table that detects its columns' formats while it is read.
-pub(super) struct Watched<'a> {
+pub(super) struct SurveyingTable<'a> {
     table: Box<dyn Table>,
     missing: &'a [String],
-    seen: &'a mut Option<ColumnSurvey>,
+    survey: &'a mut Option<ColumnSurvey>,
     /// Number of requested columns. Extra columns that help format detection follow them.
     width: usize,
 }
 
-impl<'a> Watched<'a> {
+impl<'a> SurveyingTable<'a> {
     /// `missing` are texts that mean that there is no value.
     pub(super) fn new(
         table: Box<dyn Table>,
         missing: &'a [String],
-        seen: &'a mut Option<ColumnSurvey>,
+        survey: &'a mut Option<ColumnSurvey>,
     ) -> Self {
-        Self { table, missing, seen, width: 0 }
+        Self { table, missing, survey, width: 0 }
     }
 }
 
-impl Table for Watched<'_> {
-    fn below(&self) -> Option<&dyn Table> {
+impl Table for SurveyingTable<'_> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(self.table.as_ref())
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         self.table.select(columns)?;
         self.width = columns.len();
-        let mut names = telling(self.table.as_ref(), columns);
+        let mut names = columns_to_survey(self.table.as_ref(), columns);
         if names.len() > columns.len() {
             let others = select_all(self.table.as_mut(), names.split_off(columns.len()))?;
             names.extend(others);
             self.table.select(&names)?;
         }
-        *self.seen = Some(ColumnSurvey::new(names));
+        *self.survey = Some(ColumnSurvey::new(names));
         Ok(())
     }
 
@@ -144,10 +145,10 @@ impl Table for Watched<'_> {
         if !self.table.next(row)? {
             return Ok(false);
         }
-        if let Some(seen) = self.seen {
-            seen.add(row, self.missing)?;
+        if let Some(survey) = self.survey {
+            survey.add(row, self.missing)?;
         }
-        if row.len() > self.width && !row.is_text() {
+        if row.len() > self.width && !row.is_utf8() {
             // Columns that were not requested may have any encoding.
             (self.width..row.len()).for_each(|at| row.set_text(at, b""));
         }
@@ -175,7 +176,7 @@ impl FirstRows {
 }
 
 impl Table for FirstRows {
-    fn below(&self) -> Option<&dyn Table> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(self.table.as_ref())
     }
 
@@ -203,7 +204,7 @@ mod tests {
 
     /// Reads a table with a person column in batches, and finishes it with `unread` skipped rows.
     fn finished(text: &'static [u8], unread: u64) -> Result<Option<u64>, DataError> {
-        let open = || Ok(EveryRow::new(Box::new(CsvTable::new(text, b',')?), false, true));
+        let open = || Ok(StrictTable::new(Box::new(CsvTable::new(text, b',')?), false, true));
         let (mut table, mut batch) = (open()?, Batch::default());
         table.select(&["x".to_owned(), "who".to_owned()])?;
         assert!(table.next_batch(&mut batch)?);

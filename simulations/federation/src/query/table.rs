@@ -6,19 +6,19 @@ use std::path::Path;
 use rand_core::{CryptoRng, RngCore};
 use tributary_data::DataError;
 use tributary_data::mapping::Mapping;
-use tributary_data::query::survey::{Most, Survey};
+use tributary_data::query::survey::{DistinctLimits, Survey};
 use tributary_data::query::{self, QuerySums};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey, survey_columns};
 use tributary_data::source::{Row, Table, column_key};
 use tributary_job::query::{Grid, QuerySpec};
 
-use super::rows::{EveryRow, FirstRows, Watched};
+use super::rows::{FirstRows, StrictTable, SurveyingTable};
 use crate::error::SimulationError;
-use crate::tables::own_tables::{TableFile, TableFormat, telling, with_options};
+use crate::tables::own_tables::{TableFile, TableFormat, columns_to_survey, with_options};
 
 /// Number of leading rows that usually suffice to detect the format.
-const FIRST: usize = 1000;
+const DETECTION_ROWS: usize = 1000;
 
 /// Format settings that cannot be detected from the files.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -45,7 +45,7 @@ impl FileSettings {
         let written = self.date.iter().map(|date| ("x".to_owned(), self.dates(date)));
         let found = Findings { written: written.collect(), ..Findings::default() };
         let checked = Mapping::parse(&found.to_toml());
-        checked.map(drop).map_err(|e| problem(with_options_of_dates(&e.problem)))
+        checked.map(drop).map_err(|e| problem(with_date_options(&e.problem)))
     }
 
     /// Returns the column format for dates of this pattern.
@@ -66,7 +66,7 @@ pub(super) fn column_label(name: &str) -> String {
 }
 
 /// Rewrites advice on a mapping's date settings in terms of command-line options.
-fn with_options_of_dates(text: &str) -> String {
+fn with_date_options(text: &str) -> String {
     let text = text.replace("set date = ", "use --date ").replace("date = ", "--date ");
     text.replace("first_year = ", "--first-year ")
 }
@@ -81,10 +81,10 @@ pub(super) struct AgencyTable {
 }
 
 /// An agency's query sums, with its skipped rows.
-pub(super) struct Counted {
+pub(super) struct AgencyCounts {
     pub(super) sums: QuerySums,
     /// Number of rows without a person, and the line of the first.
-    pub(super) of_nobody: Option<(u64, u64)>,
+    pub(super) unidentified: Option<(u64, u64)>,
     /// Rows of missing cells alone, which do not count, and the line of the first.
     pub(super) blank: Option<(u64, u64)>,
 }
@@ -96,7 +96,7 @@ impl AgencyTable {
         path: &Path,
         settings: &FileSettings,
     ) -> Result<Self, SimulationError> {
-        let file = settings.tables.unseen(path).map_err(with_options)?;
+        let file = settings.tables.file_from_settings(path).map_err(with_options)?;
         Ok(Self { agency, file, remarks: Vec::new() })
     }
 
@@ -113,41 +113,41 @@ impl AgencyTable {
     /// Checks that it has these columns, by header or schema alone.
     pub(super) fn check(&self, columns: &[String]) -> Result<(), SimulationError> {
         let selected = self.file.open().and_then(|mut table| table.select(columns));
-        selected.map_err(|error| self.refused(&error))
+        selected.map_err(|error| self.table_error(&error))
     }
 
     /// Surveys the contents and formats of `columns`.
     pub(super) fn survey(
         &self,
         columns: &[String],
-        most: Most,
+        limits: DistinctLimits,
         settings: &FileSettings,
     ) -> Result<(Self, Survey), SimulationError> {
-        let refused = |error: DataError| self.refused(&error);
+        let refused = |error: DataError| self.table_error(&error);
         let first = self.first_rows(columns).map_err(refused)?;
-        let first = settings.tables.settle(first, columns);
-        let guess = self.seen(settings, &plain(first))?;
-        let (seen, found) = guess.read(columns, most).map_err(refused)?;
+        let first = settings.tables.resolve_findings(first, columns);
+        let guess = self.with_findings(settings, &without_boolean_formats(first))?;
+        let (seen, found) = guess.read(columns, limits).map_err(refused)?;
         let (form, texts) = (found.form, self.remark_on(&found));
         let short_years = self.short_years(&found, columns);
-        let settled = self.settle(found, columns, settings)?;
+        let settled = self.resolve_formats(found, columns, settings)?;
         let is_open =
             |column: &String| settled.written.get(column).is_none_or(|w| w.date.is_none());
         let short_years = short_years.into_iter().filter(|(column, _)| is_open(column));
         let remarks = texts.into_iter().chain(short_years.map(|(_, remark)| remark)).collect();
-        let mut whole = self.seen(settings, &settled)?;
-        (whole.file, whole.remarks) = (whole.file.of_form(form), remarks);
-        if whole.file.mapping().written() == guess.file.mapping().written() {
+        let mut whole = self.with_findings(settings, &settled)?;
+        (whole.file, whole.remarks) = (whole.file.with_csv_form(form), remarks);
+        if whole.file.mapping().column_formats() == guess.file.mapping().column_formats() {
             return Ok((whole, seen));
         }
         // Later rows changed the detected format, so read the table again.
-        let (seen, _) = whole.read(columns, most).map_err(refused)?;
+        let (seen, _) = whole.read(columns, limits).map_err(refused)?;
         Ok((whole, seen))
     }
 
     /// Returns a note if quoted texts may have swallowed rows, or a node would misread them as rows.
     fn remark_on(&self, found: &Findings) -> Option<String> {
-        let rule = found.form.and_then(|form| form.texts);
+        let rule = found.form.and_then(|form| form.text_rule);
         let place = match found.lost_texts {
             Some((_, line)) => format!("line {line}"),
             None if rule.is_some_and(|rule| !rule.whole_rows) => "some".to_owned(),
@@ -164,9 +164,9 @@ impl AgencyTable {
     /// Returns the date columns with two-digit years, each with a note.
     fn short_years(&self, found: &Findings, columns: &[String]) -> Vec<(String, String)> {
         let own = |name: &str| columns.iter().find(|own| column_key(own) == column_key(name));
-        let short = found.unclear.iter().filter(|open| open.setting == Setting::FirstYear);
+        let short = found.ambiguous.iter().filter(|open| open.setting == Setting::FirstYear);
         let remark = |Ambiguity { column: name, problem: what, .. }: &Ambiguity| {
-            let (what, path) = (with_options_of_dates(what), self.path().display());
+            let (what, path) = (with_date_options(what), self.path().display());
             let remark = format!(
                 "{}: {path}: {} is read as text. If it holds dates, {what}",
                 self.agency,
@@ -179,11 +179,11 @@ impl AgencyTable {
 
     /// Detects the format from the first rows.
     fn first_rows(&self, columns: &[String]) -> Result<Findings, DataError> {
-        let mut table = FirstRows::new(self.file.open()?, FIRST);
+        let mut table = FirstRows::new(self.file.open()?, DETECTION_ROWS);
         let missing = self.file.mapping().missing();
         match table.names() {
             Some(_) => {
-                let names = telling(&table, columns);
+                let names = columns_to_survey(&table, columns);
                 survey_columns(&mut table, names, &missing)
             }
             None => survey(&mut table, &missing),
@@ -191,42 +191,46 @@ impl AgencyTable {
     }
 
     /// Surveys the whole table, using the format detected so far.
-    fn read(&self, columns: &[String], most: Most) -> Result<(Survey, Findings), DataError> {
+    fn read(
+        &self,
+        columns: &[String],
+        limits: DistinctLimits,
+    ) -> Result<(Survey, Findings), DataError> {
         let (missing, mut seen) = (self.file.mapping().missing(), None);
-        let watched = Watched::new(self.file.open()?, &missing, &mut seen);
-        let mut table = self.every_row(Box::new(watched), None);
-        let survey = query::survey::survey(&mut table, columns, most)?;
+        let watched = SurveyingTable::new(self.file.open()?, &missing, &mut seen);
+        let mut table = self.wrap_strict(Box::new(watched), None);
+        let survey = query::survey::survey(&mut table, columns, limits)?;
         let notes = table.notes();
         drop(table);
         Ok((survey, seen.map(|seen| seen.finish(notes)).unwrap_or_default()))
     }
 
     /// Resolves the formats of `columns`, or fails if one remains ambiguous.
-    fn settle(
+    fn resolve_formats(
         &self,
         found: Findings,
         columns: &[String],
         settings: &FileSettings,
     ) -> Result<Findings, SimulationError> {
-        let refused = |error: DataError| self.refused(&error);
-        let mut settled = settings.tables.settle(found, columns);
-        self.date(&mut settled, columns, settings).map_err(refused)?;
-        if !settled.unclear.is_empty() {
+        let refused = |error: DataError| self.table_error(&error);
+        let mut settled = settings.tables.resolve_findings(found, columns);
+        self.apply_date_pattern(&mut settled, columns, settings).map_err(refused)?;
+        if !settled.ambiguous.is_empty() {
             // Registration inspects all columns, and the other columns may resolve the ambiguity.
             let table = self.file.open();
             let all =
                 table.and_then(|mut table| survey(table.as_mut(), &self.file.mapping().missing()));
-            settled = settings.tables.settle(all.map_err(refused)?, columns);
-            self.date(&mut settled, columns, settings).map_err(refused)?;
+            settled = settings.tables.resolve_findings(all.map_err(refused)?, columns);
+            self.apply_date_pattern(&mut settled, columns, settings).map_err(refused)?;
         }
-        match settled.unclear.first() {
-            Some(unclear) => Err(self.told(self.file.unclear(unclear))),
-            None => Ok(plain(settled)),
+        match settled.ambiguous.first() {
+            Some(unclear) => Err(self.with_agency_name(self.file.ambiguity_error(unclear))),
+            None => Ok(without_boolean_formats(settled)),
         }
     }
 
     /// Applies the `--date` pattern, with either separator, to columns whose date format was not detected.
-    fn date(
+    fn apply_date_pattern(
         &self,
         found: &mut Findings,
         columns: &[String],
@@ -239,7 +243,7 @@ impl AgencyTable {
             if found.written.get(column).is_some_and(|written| written.date.is_some()) {
                 continue;
             }
-            let mut table = FirstRows::new(self.file.open()?, FIRST);
+            let mut table = FirstRows::new(self.file.open()?, DETECTION_ROWS);
             table.select(std::slice::from_ref(column))?;
             let mut form = None;
             while form.is_none() && table.next(&mut row)? {
@@ -252,16 +256,20 @@ impl AgencyTable {
             if let Some(ColumnFormat { date, first_year, .. }) = form.cloned() {
                 let written = found.written.entry(column.clone()).or_default();
                 (written.date, written.first_year) = (date, first_year);
-                found.unclear.retain(|open| open.column != *column || !asks_for_date(open));
+                found.ambiguous.retain(|open| open.column != *column || !asks_for_date(open));
             }
         }
         Ok(())
     }
 
     /// Returns the same table with the detected format applied.
-    fn seen(&self, settings: &FileSettings, found: &Findings) -> Result<Self, SimulationError> {
-        let file = settings.tables.seen(self.file.clone(), found);
-        let file = file.map_err(|error| self.told(error))?;
+    fn with_findings(
+        &self,
+        settings: &FileSettings,
+        found: &Findings,
+    ) -> Result<Self, SimulationError> {
+        let file = settings.tables.apply_findings(self.file.clone(), found);
+        let file = file.map_err(|error| self.with_agency_name(error))?;
         Ok(Self { agency: self.agency.clone(), file, remarks: Vec::new() })
     }
 
@@ -271,8 +279,9 @@ impl AgencyTable {
         spec: &QuerySpec,
         grid: Grid,
         rng: &mut R,
-    ) -> Result<Counted, SimulationError> {
-        let counted = self.scan(spec, |table| Ok(((), query::count(table, spec, grid, rng)?)));
+    ) -> Result<AgencyCounts, SimulationError> {
+        let counted =
+            self.scan(spec, |table| Ok(((), query::compute_sums(table, spec, grid, rng)?)));
         counted.map(|((), counted)| counted)
     }
 
@@ -281,7 +290,7 @@ impl AgencyTable {
         &self,
         spec: &QuerySpec,
         rng: &mut dyn CryptoRng,
-    ) -> Result<(tributary_job::analyses::Table, Counted), SimulationError> {
+    ) -> Result<(tributary_job::analyses::Table, AgencyCounts), SimulationError> {
         self.scan(spec, |table| query::read_analysis_table(table, spec, rng))
     }
 
@@ -290,40 +299,45 @@ impl AgencyTable {
         &self,
         spec: &QuerySpec,
         read: impl FnOnce(&mut dyn Table) -> Result<(T, QuerySums), DataError>,
-    ) -> Result<(T, Counted), SimulationError> {
+    ) -> Result<(T, AgencyCounts), SimulationError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
-        let open = || self.file.open().map(|table| self.every_row(table, person));
+        let open = || self.file.open().map(|table| self.wrap_strict(table, person));
         let counted = open().and_then(|mut table| {
             let (result, sums) = read(&mut table)?;
             let blank = table.notes().blank;
             // Other rows that do not count are errors.
-            let of_nobody = table.finish(sums.unread, open)?.map(|line| (sums.unread, line));
-            Ok((result, Counted { sums, of_nobody, blank }))
+            let unidentified =
+                table.finish(sums.skipped_rows, open)?.map(|line| (sums.skipped_rows, line));
+            Ok((result, AgencyCounts { sums, unidentified, blank }))
         });
-        counted.map_err(|error| self.refused(&error))
+        counted.map_err(|error| self.table_error(&error))
     }
 
     /// Wraps an open table for strict reading with its mapping. If the mapping changes nothing, no cells are copied.
-    fn every_row<'a>(&'a self, table: Box<dyn Table + 'a>, person: Option<&str>) -> EveryRow<'a> {
-        let changes = self.file.has_meanings();
+    fn wrap_strict<'a>(
+        &'a self,
+        table: Box<dyn Table + 'a>,
+        person: Option<&str>,
+    ) -> StrictTable<'a> {
+        let changes = self.file.has_mapping_rules();
         let table = match changes {
-            true => Box::new(self.file.meant(table).of_persons(person)),
+            true => Box::new(self.file.apply_mapping(table).with_person_column(person)),
             false => table,
         };
-        EveryRow::new(table, changes, person.is_some())
+        StrictTable::new(table, changes, person.is_some())
     }
 
     /// Opens the table with its mapping applied.
-    pub(super) fn open(&self) -> Result<EveryRow<'_>, DataError> {
-        Ok(self.every_row(self.file.open()?, None))
+    pub(super) fn open(&self) -> Result<StrictTable<'_>, DataError> {
+        Ok(self.wrap_strict(self.file.open()?, None))
     }
 
     /// Returns an error that names the agency, file, cause and remedy.
-    pub(super) fn refused(&self, error: &DataError) -> SimulationError {
-        self.told(self.file.refused(error))
+    pub(super) fn table_error(&self, error: &DataError) -> SimulationError {
+        self.with_agency_name(self.file.explain_error(error))
     }
 
-    fn told(&self, error: SimulationError) -> SimulationError {
+    fn with_agency_name(&self, error: SimulationError) -> SimulationError {
         match with_options(error) {
             SimulationError::Data(text) => {
                 SimulationError::Data(format!("{}: {text}", self.agency))
@@ -334,7 +348,7 @@ impl AgencyTable {
 }
 
 /// Removes the boolean format from columns of `t` and `f`, because queries use these values literally.
-fn plain(mut found: Findings) -> Findings {
+fn without_boolean_formats(mut found: Findings) -> Findings {
     found.written.retain(|_, written| {
         written.truth = false;
         *written != ColumnFormat::default()

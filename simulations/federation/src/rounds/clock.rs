@@ -2,13 +2,13 @@
 
 use tributary_coordinator as round;
 use tributary_engine::engine;
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 
 /// When every simulation begins: 2026-01-01T00:00:00Z.
 const START: i64 = 1_767_225_600;
 
 /// Duration of one exchange of frames, in milliseconds.
-const EXCHANGE: u64 = 10;
+const EXCHANGE_MILLIS: u64 = 10;
 
 /// The simulation's clock.
 #[derive(Debug, Clone, Copy, Default)]
@@ -19,7 +19,7 @@ pub struct VirtualClock {
 impl VirtualClock {
     /// Advances the clock by one exchange of frames.
     pub fn exchange(&mut self) {
-        self.millis += EXCHANGE;
+        self.millis += EXCHANGE_MILLIS;
     }
 
     /// Advances the clock by `millis`.
@@ -34,7 +34,7 @@ impl VirtualClock {
 
     /// Now, as a node sees it.
     pub fn node(&self) -> engine::Now {
-        engine::Now(utc(self.unix()))
+        engine::Now(format_utc(self.unix()))
     }
 
     fn unix(&self) -> i64 {

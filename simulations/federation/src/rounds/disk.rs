@@ -2,16 +2,16 @@
 //!
 //! It mirrors a node's database in memory.
 
-use tributary_engine::engine::{Record, Secret, StoredJob};
+use tributary_engine::engine::{Secret, StateChange, StoredJob};
 use tributary_ledger::Entry;
 
 /// Durable state of one virtual node.
 #[derive(Debug, Default)]
 pub struct Disk {
-    book: Vec<Entry>,
+    ledger: Vec<Entry>,
     job: Option<Job>,
     /// The most recently finished job, if this agency has personalised tensors from it.
-    over: Option<Job>,
+    finished_job: Option<Job>,
 }
 
 #[derive(Debug)]
@@ -28,11 +28,11 @@ struct Job {
 
 impl Disk {
     /// Stores a record, as the daemon's storage does.
-    pub fn persist(&mut self, record: Record) {
+    pub fn persist(&mut self, record: StateChange) {
         match record {
-            Record::Book(entry) => self.book.push(entry),
-            Record::Accepted { entry, job, manifest } => {
-                self.book.extend(entry);
+            StateChange::Ledger(entry) => self.ledger.push(entry),
+            StateChange::Accepted { entry, job, manifest } => {
+                self.ledger.extend(entry);
                 let new = Job {
                     hash: job,
                     manifest,
@@ -45,62 +45,62 @@ impl Disk {
                 };
                 self.job = Some(new);
             }
-            Record::Released { entry, job } => {
-                self.book.push(entry);
+            StateChange::Released { entry, job } => {
+                self.ledger.push(entry);
                 _ = self.job.take_if(|stored| stored.hash == job);
             }
-            Record::Epoch { job, secret } => {
+            StateChange::Epoch { job, secret } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.epoch = Some(secret);
                 }
             }
-            Record::Answered { job, number } => {
+            StateChange::EpochAnswered { job, number } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.answered = Some(number);
                 }
             }
-            Record::State { job, state, certificate, client_state } => {
+            StateChange::State { job, state, certificate, client_state } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.start = None;
                     stored.state = Some((state, certificate));
                     stored.client_state = client_state.or(stored.client_state.take());
                 }
             }
-            Record::Start { job, state } => {
+            StateChange::Start { job, state } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.start = Some(state);
                 }
             }
-            Record::ClientState { job, client_state } => {
+            StateChange::ClientState { job, client_state } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.client_state = Some(client_state);
                 }
             }
-            Record::HeldOut { job, table } => {
+            StateChange::HeldOut { job, table } => {
                 if let Some(stored) = self.job_mut(&job) {
                     stored.held_out = Some(table);
                 }
             }
             // The simulated aggregator cannot equivocate, so checkpoints are not needed.
-            Record::Checkpoint { .. } => {}
-            Record::Ended { entry, job, keeps, .. } => {
-                self.book.extend(entry);
+            StateChange::Checkpoint { .. } => {}
+            StateChange::Ended { entry, job, keeps_tensors: keeps, .. } => {
+                self.ledger.extend(entry);
                 if let Some(ended) = self.job.take_if(|stored| stored.hash == job) {
-                    self.over = keeps.then_some(ended);
+                    self.finished_job = keeps.then_some(ended);
                 }
             }
             // A simulation has no approvals and no pinned keys.
-            Record::Requested { .. }
-            | Record::RequestClosed { .. }
-            | Record::Pinned(_)
-            | Record::StudyOffered { .. }
-            | Record::StudyEnded { .. } => {}
+            StateChange::Requested { .. }
+            | StateChange::RequestClosed { .. }
+            | StateChange::Pinned(_)
+            | StateChange::StudyOffered { .. }
+            | StateChange::StudyEnded { .. } => {}
         }
     }
 
     /// Returns the entries of the budget ledger.
-    pub fn book(&self) -> &[Entry] {
-        &self.book
+    pub fn ledger(&self) -> &[Entry] {
+        &self.ledger
     }
 
     /// The job in progress.
@@ -110,7 +110,7 @@ impl Disk {
 
     /// Returns the stored job from which this agency's model is built, even after the job has ended.
     pub fn model(&self) -> Option<StoredJob> {
-        self.over.as_ref().or(self.job.as_ref()).map(Job::stored)
+        self.finished_job.as_ref().or(self.job.as_ref()).map(Job::stored)
     }
 
     fn job_mut(&mut self, hash: &str) -> Option<&mut Job> {
@@ -139,21 +139,21 @@ mod tests {
     #[test]
     fn keeps_the_newest_of_the_job_in_progress() {
         let mut disk = Disk::default();
-        let state = |job: &str, bytes: u8| Record::State {
+        let state = |job: &str, bytes: u8| StateChange::State {
             job: job.into(),
             state: vec![bytes],
             certificate: vec![0],
             client_state: None,
         };
-        let ended = |job: &str, keeps| Record::Ended {
+        let ended = |job: &str, keeps| StateChange::Ended {
             entry: None,
             job: job.into(),
             outcome: String::new(),
-            keeps,
+            keeps_tensors: keeps,
         };
         disk.persist(state("a", 9));
         assert!(disk.job().is_none());
-        disk.persist(Record::Accepted { entry: None, job: "a".into(), manifest: "{}".into() });
+        disk.persist(StateChange::Accepted { entry: None, job: "a".into(), manifest: "{}".into() });
         disk.persist(state("a", 1));
         disk.persist(state("b", 2));
         let stored = disk.job().unwrap();
@@ -162,7 +162,7 @@ mod tests {
         assert!(disk.job().is_some());
         disk.persist(ended("a", false));
         assert!(disk.job().is_none() && disk.model().is_none());
-        disk.persist(Record::Accepted { entry: None, job: "c".into(), manifest: "{}".into() });
+        disk.persist(StateChange::Accepted { entry: None, job: "c".into(), manifest: "{}".into() });
         disk.persist(ended("c", true));
         assert!(disk.job().is_none() && disk.model().is_some());
     }

@@ -7,7 +7,7 @@ use crate::conditions::Fault;
 /// Faults in progress.
 #[derive(Debug)]
 pub struct Lifecycle {
-    faults: Vec<Scheduled>,
+    faults: Vec<ScheduledFault>,
     /// Protocol frames that each node sent in the running round.
     sent: Vec<usize>,
     round: Option<u32>,
@@ -16,7 +16,7 @@ pub struct Lifecycle {
 }
 
 #[derive(Debug)]
-struct Scheduled {
+struct ScheduledFault {
     node: usize,
     from: u32,
     to: Option<u32>,
@@ -25,9 +25,9 @@ struct Scheduled {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    Ahead,
+    Pending,
     Down,
-    Over,
+    Recovered,
 }
 
 impl Lifecycle {
@@ -35,11 +35,11 @@ impl Lifecycle {
     pub fn new(faults: &[Fault], agencies: &[String]) -> Self {
         let scheduled = |fault: &Fault| {
             let node = agencies.iter().position(|a| *a == fault.agency)?;
-            Some(Scheduled {
+            Some(ScheduledFault {
                 node,
                 from: fault.from_round,
                 to: fault.to_round,
-                stage: Stage::Ahead,
+                stage: Stage::Pending,
             })
         };
         Self {
@@ -59,18 +59,18 @@ impl Lifecycle {
     }
 
     /// Returns the nodes that crash now: they have committed to their fault's round and have frames waiting.
-    pub fn dying(
+    pub fn crashing(
         &mut self,
         round: u32,
         running: bool,
-        has_mail: impl Fn(usize) -> bool,
+        has_frames: impl Fn(usize) -> bool,
     ) -> Vec<usize> {
         self.enter(round, running);
         let mut out = Vec::new();
         for fault in &mut self.faults {
             let committed = self.sent.get(fault.node).is_some_and(|count| *count > 0);
-            let due = fault.stage == Stage::Ahead && running && round >= fault.from;
-            if due && committed && has_mail(fault.node) {
+            let due = fault.stage == Stage::Pending && running && round >= fault.from;
+            if due && committed && has_frames(fault.node) {
                 fault.stage = Stage::Down;
                 out.push(fault.node);
             }
@@ -89,7 +89,7 @@ impl Lifecycle {
         for fault in &mut self.faults {
             let due = fault.to.is_some_and(|to| round + self.waited + 1 >= to);
             if fault.stage == Stage::Down && due {
-                fault.stage = Stage::Over;
+                fault.stage = Stage::Recovered;
                 out.push(fault.node);
             }
         }
@@ -115,12 +115,12 @@ mod tests {
         let mut life = Lifecycle::new(&[fault], &["a".to_owned(), "b".to_owned()]);
         let mail = |_| true;
         life.sent(1, 1, true, 3);
-        assert!(life.dying(1, true, mail).is_empty(), "too early");
-        assert!(life.dying(2, true, mail).is_empty(), "has not committed to this round yet");
+        assert!(life.crashing(1, true, mail).is_empty(), "too early");
+        assert!(life.crashing(2, true, mail).is_empty(), "has not committed to this round yet");
         life.sent(1, 2, true, 1);
-        assert!(life.dying(2, true, |_| false).is_empty(), "is not asked for anything");
-        assert_eq!(life.dying(2, true, mail), [1]);
-        assert!(life.dying(2, true, mail).is_empty(), "dies once");
+        assert!(life.crashing(2, true, |_| false).is_empty(), "is not asked for anything");
+        assert_eq!(life.crashing(2, true, mail), [1]);
+        assert!(life.crashing(2, true, mail).is_empty(), "dies once");
         assert!(life.returning(2).is_empty());
         assert_eq!(life.returning(3), [1]);
         assert!(life.returning(4).is_empty());
@@ -131,7 +131,7 @@ mod tests {
         let fault = Fault { agency: "a".into(), from_round: 2, to_round: Some(5) };
         let mut life = Lifecycle::new(&[fault], &["a".to_owned()]);
         life.sent(0, 2, true, 1);
-        assert_eq!(life.dying(2, true, |_| true), [0]);
+        assert_eq!(life.crashing(2, true, |_| true), [0]);
         life.wait();
         assert!(life.returning(2).is_empty());
         life.wait();
@@ -143,7 +143,7 @@ mod tests {
         let fault = Fault { agency: "a".into(), from_round: 0, to_round: None };
         let mut life = Lifecycle::new(&[fault], &["a".to_owned()]);
         life.sent(0, 0, true, 1);
-        assert_eq!(life.dying(0, true, |_| true), [0]);
+        assert_eq!(life.crashing(0, true, |_| true), [0]);
         assert!(life.returning(99).is_empty());
     }
 }

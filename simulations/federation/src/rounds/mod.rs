@@ -8,10 +8,10 @@ mod clock;
 mod disk;
 #[cfg(test)]
 mod fixtures;
-mod kept;
 mod lifecycle;
 mod node;
 mod protocol;
+mod saved;
 mod unmasked;
 
 use tributary_coordinator::{Gathering, RoundEntry};
@@ -24,9 +24,9 @@ use crate::error::SimulationError;
 use crate::evidence::Evidence;
 use crate::tables::data::DataDir;
 use crate::trainers::TrainerKind;
-use node::derive;
+use node::derive_seed;
 
-pub use kept::KeptRounds;
+pub use saved::SavedRounds;
 
 /// The inputs of a simulation.
 #[derive(Debug, Clone)]
@@ -62,7 +62,7 @@ pub fn run(
     setup: &Setup<'_>,
     observe: &mut dyn FnMut(&RoundEntry),
 ) -> Result<Outcome, SimulationError> {
-    run_watched(setup, &mut KeptRounds::default(), observe, &mut |_| {}, &mut |_, _| {})
+    run_resumable(setup, &mut SavedRounds::default(), observe, &mut |_| {}, &mut |_, _| {})
 }
 
 /// Like [`run`], but resumes from the rounds in `saved` and saves new ones. `observe` is not called for resumed rounds.
@@ -73,20 +73,20 @@ pub fn run(
 ///
 /// # Errors
 /// As [`run`], and from the file system.
-pub fn run_watched(
+pub fn run_resumable(
     setup: &Setup<'_>,
-    kept: &mut KeptRounds,
+    saved: &mut SavedRounds,
     observe: &mut dyn FnMut(&RoundEntry),
-    doing: &mut dyn FnMut(&str),
-    show: &mut dyn FnMut(&Plan, &ModelState),
+    on_status: &mut dyn FnMut(&str),
+    on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
-    doing("planning the job");
+    on_status("planning the job");
     // Queries are counted before their round, which only the engine does.
     let is_question = setup.job.query.is_some();
     match setup.conditions.protocol {
-        _ if is_question => protocol::run(setup, observe, doing, show),
-        Protocol::Full => protocol::run(setup, observe, doing, show),
-        Protocol::Sums => unmasked::run(setup, kept, observe, doing, show),
+        _ if is_question => protocol::run(setup, observe, on_status, on_state),
+        Protocol::Full => protocol::run(setup, observe, on_status, on_state),
+        Protocol::Sums => unmasked::run(setup, saved, observe, on_status, on_state),
     }
 }
 
@@ -99,13 +99,13 @@ fn manifest(
     // Simulated agencies have no data steward who could approve a study.
     let mut gathering = Gathering::new(JobSpec { study: None, project: None, ..setup.job.clone() });
     for (agency, declared) in agencies.iter().zip(setup.declared) {
-        gathering.present(agency, *declared, MANIFEST_VERSION);
+        gathering.mark_present(agency, *declared, MANIFEST_VERSION);
     }
     let key_of = |name: &str| {
         let index = agencies.iter().position(|a| a == name)?;
         keys.get(index).map(VerifyingKey::to_string)
     };
-    let nonce = simulated_nonce(&derive(setup.seed, "nonce", &setup.job.name, 0));
+    let nonce = simulated_nonce(&derive_seed(setup.seed, "nonce", &setup.job.name, 0));
     let manifest = gathering.manifest(key_of, aggregator.verifying_key().to_string(), nonce);
     manifest.ok_or_else(|| {
         let missing = gathering.missing().join(", ");
@@ -119,7 +119,8 @@ fn manifest(
 /// # Errors
 /// If the cryptographic library refuses it.
 pub fn identity(seed: u64, name: &str) -> Result<Identity, SimulationError> {
-    Identity::from_seed(&derive(seed, "identity", name, 0)).map_err(SimulationError::federation)
+    Identity::from_seed(&derive_seed(seed, "identity", name, 0))
+        .map_err(SimulationError::federation)
 }
 
 #[cfg(test)]

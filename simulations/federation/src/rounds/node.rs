@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tributary_data::source::{self, Reading};
+use tributary_data::source::{self, ReadOptions};
 use tributary_data::{Assets, Dataset, query};
 use tributary_dp::SecretRng;
-use tributary_engine::book::{Book, BudgetLimit, JobCost, ProtectedUnit};
+use tributary_engine::budget_ledger::{BudgetLedger, BudgetLimit, JobCost, ProtectedUnit};
 use tributary_engine::engine::{
-    AgencyModel, AnalysisReader, DatasetSource, Engine, MakeTrainerError, NewTrainer, Output,
-    QueryCounter, Record, Setup,
+    AgencyModel, AnalysisReader, DatasetSource, Engine, EngineSetup, MakeTrainerError, Output,
+    QueryCounter, StateChange, TrainerHandle,
 };
 use tributary_engine::policy::{Approval, Policy, RosterTrust, TermsRule};
 use tributary_job::spec::PrivacyMode;
@@ -83,7 +83,9 @@ impl VirtualNode {
 
     /// The file of its model, as its operator would export it; `None` if it saw no certified round.
     pub fn model(&self) -> Option<Vec<u8>> {
-        AgencyModel::of(&self.disk.model()?).and_then(|model| model.encode(self.agency())).ok()
+        AgencyModel::from_stored(&self.disk.model()?)
+            .and_then(|model| model.encode(self.agency()))
+            .ok()
     }
 
     /// Whether its process runs.
@@ -102,17 +104,18 @@ impl VirtualNode {
                 self.node_setup.agency
             ))
         };
-        let mut book = Book::replay(self.disk.book()).map_err(|e| stopped(e.to_string()))?;
+        let mut ledger =
+            BudgetLedger::replay(self.disk.ledger()).map_err(|e| stopped(e.to_string()))?;
         let dataset = &self.node_setup.dataset;
-        if !book.datasets().contains_key(dataset) {
+        if !ledger.accounts().contains_key(dataset) {
             let now = clock.node().0;
             let entry =
-                book.register(dataset, self.node_setup.limit, &now, &self.node_setup.identity);
-            self.disk.persist(Record::Book(entry.map_err(|e| stopped(e.to_string()))?));
+                ledger.register(dataset, self.node_setup.limit, &now, &self.node_setup.identity);
+            self.disk.persist(StateChange::Ledger(entry.map_err(|e| stopped(e.to_string()))?));
         }
-        let mut engine = Engine::new(self.setup(), book);
+        let mut engine = Engine::new(self.setup(), ledger);
         match self.disk.job() {
-            Some(question) if question.is_question() => {
+            Some(question) if question.is_query() => {
                 for output in engine.end_interrupted(&clock.node(), &question) {
                     if let Output::Persist(record) = output {
                         self.disk.persist(record);
@@ -141,12 +144,12 @@ impl VirtualNode {
     }
 
     /// Returns whether frames are queued.
-    pub fn has_mail(&self) -> bool {
+    pub fn has_frames(&self) -> bool {
         !self.inbox.is_empty()
     }
 
     /// Processes the queued frames and returns the frames to send, after persisting the records that precede them.
-    pub fn work(&mut self, clock: VirtualClock) -> Vec<FromNode> {
+    pub fn process_frames(&mut self, clock: VirtualClock) -> Vec<FromNode> {
         let Some(engine) = &mut self.engine else { return Vec::new() };
         let (now, mut sent) = (clock.node(), Vec::new());
         while let Some(frame) = self.inbox.pop_front() {
@@ -159,7 +162,7 @@ impl VirtualNode {
                             let frame = message.encode().into();
                             FromNode::Secagg(Secagg { job, frame })
                         }));
-                        for noted in engine.uploaded(&now, job) {
+                        for noted in engine.confirm_upload(&now, job) {
                             if let Output::Persist(record) = noted {
                                 self.disk.persist(record);
                             }
@@ -175,7 +178,7 @@ impl VirtualNode {
         sent
     }
 
-    fn setup(&self) -> Setup {
+    fn setup(&self) -> EngineSetup {
         let node_setup = &self.node_setup;
         let table = node_setup.table.clone();
         let (files, assets) = (node_setup.assets.clone(), node_setup.assets.clone());
@@ -189,14 +192,14 @@ impl VirtualNode {
         let trainer = node_setup.trainer;
         let (seed, agency, draws) =
             (node_setup.seed, node_setup.agency.clone(), self.draws.clone());
-        Setup {
+        EngineSetup {
             agency: node_setup.agency.clone(),
             identity: node_setup.identity.clone(),
             aggregator: node_setup.aggregator,
             policy: node_setup.policy.clone(),
             datasets: BTreeMap::from([(node_setup.dataset.clone(), source)]),
             trainers: Box::new(move |model, data, _| {
-                NewTrainer::Made(
+                TrainerHandle::Ready(
                     trainers::make(trainer, (model, data), &assets)
                         .map_err(|e| MakeTrainerError::Factory(e.to_string())),
                 )
@@ -207,7 +210,7 @@ impl VirtualNode {
             randomness: Box::new(move || {
                 // The counter survives restarts, so noise is never reused.
                 let draw = draws.fetch_add(1, Ordering::Relaxed);
-                Ok(SecretRng::danger_deterministic(derive(seed, "randomness", &agency, draw)))
+                Ok(SecretRng::danger_deterministic(derive_seed(seed, "randomness", &agency, draw)))
             }),
         }
     }
@@ -216,8 +219,8 @@ impl VirtualNode {
 /// Returns the query counter for a table. A simulated agency has no dataset card, and so hides no columns.
 fn counter(table: PathBuf) -> QueryCounter {
     Box::new(move |spec, _, grid, rng| {
-        let rows = source::open(&table, Reading::of(&table));
-        let counted = rows.and_then(|mut rows| query::count(rows.as_mut(), spec, grid, rng));
+        let rows = source::open(&table, ReadOptions::from_path(&table));
+        let counted = rows.and_then(|mut rows| query::compute_sums(rows.as_mut(), spec, grid, rng));
         counted.map(|counted| counted.sums).map_err(Into::into)
     })
 }
@@ -225,13 +228,13 @@ fn counter(table: PathBuf) -> QueryCounter {
 /// Reads the rows of analyses from a table.
 fn analysis_reader(table: PathBuf) -> AnalysisReader {
     Box::new(move |spec, _, rng| {
-        let mut rows = source::open(&table, Reading::of(&table))?;
+        let mut rows = source::open(&table, ReadOptions::from_path(&table))?;
         Ok(query::read_analysis_table(rows.as_mut(), spec, rng)?.0)
     })
 }
 
 /// 32 bytes for one purpose from the scenario's seed.
-pub fn derive(seed: u64, purpose: &str, name: &str, count: u64) -> [u8; 32] {
+pub fn derive_seed(seed: u64, purpose: &str, name: &str, count: u64) -> [u8; 32] {
     let parts: [&[u8]; 4] =
         [&seed.to_le_bytes(), purpose.as_bytes(), name.as_bytes(), &count.to_le_bytes()];
     tributary_secagg::hash("tributary/simulation/v1", &parts).0
@@ -243,13 +246,13 @@ pub fn policy_for(job: &Job) -> Policy {
     Policy {
         datasets: vec![spec.dataset.clone()],
         modes: PrivacyMode::ALL.to_vec(),
-        model_families: vec![spec.model.policy_word().into()],
+        model_families: vec![spec.model.policy_name().into()],
         transformers_model_types: tributary_training::trainers::transformers::model_types(
             &spec.model,
             None,
         ),
         machine: tributary_training::trainers::Machine::default(),
-        graphs: spec.model.family().own_network().map(|network| vec![network.hash()]),
+        graphs: spec.model.family().custom_network().map(|network| vec![network.hash()]),
         max_epsilon_per_job: f64::MAX,
         max_delta: spec.privacy.delta,
         min_manifest_version: 1,
@@ -257,7 +260,7 @@ pub fn policy_for(job: &Job) -> Policy {
         min_colluders: 0,
         min_corrupt_fraction: 0.0,
         max_rounds: plan.rounds,
-        max_parameters: plan.whole().total() as u64,
+        max_parameters: plan.full_layout().total() as u64,
         max_local_epochs: u32::MAX,
         max_cells: u32::MAX,
         exact_analyses: true,
@@ -289,18 +292,18 @@ pub fn policy_for(job: &Job) -> Policy {
 pub fn limit_for(job: &Job) -> Result<BudgetLimit, SimulationError> {
     let (spec, plan) = (job.spec(), job.plan());
     let refuse = |text: String| SimulationError::Federation(text);
-    let unit = ProtectedUnit::of(spec, plan.main().version).unwrap_or_default();
+    let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
     let any = |epsilon: f64| {
         BudgetLimit::new(epsilon, spec.privacy.delta).map(|limit| limit.for_unit(unit))
     };
     let Some(privacy) = &plan.privacy else {
         return any(8.0).ok_or_else(|| refuse("no budget account fits the job's delta".into()));
     };
-    let cost = JobCost::of(privacy, unit, 0).map_err(|e| refuse(e.to_string()))?;
+    let cost = JobCost::from_privacy(privacy, unit, 0).map_err(|e| refuse(e.to_string()))?;
     let mut epsilon = privacy.epsilon().map_err(|e| refuse(e.to_string()))?.epsilon;
     // The budget accounts for adaptively chosen jobs, which costs slightly more than the job's own epsilon.
     for _ in 0..64 {
-        if let Some(limit) = any(epsilon).filter(|limit| limit.holds(&cost)) {
+        if let Some(limit) = any(epsilon).filter(|limit| limit.fits_job(&cost)) {
             return Ok(limit);
         }
         epsilon *= 1.25;

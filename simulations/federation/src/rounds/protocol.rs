@@ -32,7 +32,7 @@ const TIMEOUTS: Timeouts =
     Timeouts { gather: 60_000, step: 60_000, train: 600_000, rejoin: 600_000 };
 
 /// Virtual milliseconds between two idle ticks.
-const IDLE: u64 = 1_000;
+const IDLE_MILLIS: u64 = 1_000;
 
 /// Runs the whole job. `on_status` receives progress messages until the first round ends.
 ///
@@ -41,17 +41,17 @@ const IDLE: u64 = 1_000;
 pub fn run(
     setup: &Setup<'_>,
     observe: &mut dyn FnMut(&RoundEntry),
-    doing: &mut dyn FnMut(&str),
-    show: &mut dyn FnMut(&Plan, &ModelState),
+    on_status: &mut dyn FnMut(&str),
+    on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
     let mut federation = Federation::new(setup)?;
-    federation.open(doing)?;
+    federation.open(on_status)?;
     let mut shown = None;
-    while !federation.step(observe, doing)? {
+    while !federation.step(observe, on_status)? {
         let state = federation.coordinator.state();
         if shown.replace(state.completed) != Some(state.completed) {
-            let state = state.whole().map_err(SimulationError::federation)?;
-            show(federation.coordinator.job().plan(), &state);
+            let state = state.load().map_err(SimulationError::federation)?;
+            on_state(federation.coordinator.job().plan(), &state);
         }
     }
     Ok(Outcome { evidence: federation.evidence, round_millis: federation.round_millis })
@@ -62,7 +62,7 @@ struct Federation {
     bridge: Bridge,
     nodes: Vec<VirtualNode>,
     /// Number of nodes that compute concurrently.
-    at_once: NonZeroUsize,
+    concurrency: NonZeroUsize,
     lifecycle: Lifecycle,
     clock: VirtualClock,
     evidence: Evidence,
@@ -116,7 +116,7 @@ impl Federation {
             bridge,
             lifecycle: Lifecycle::new(&setup.conditions.faults, agencies),
             nodes,
-            at_once: trainers::at_once(&setup.job.model),
+            concurrency: trainers::concurrency(&setup.job.model),
             clock,
             evidence,
             round_millis: Vec::new(),
@@ -128,10 +128,10 @@ impl Federation {
     }
 
     /// Starts and connects every node.
-    fn open(&mut self, doing: &mut dyn FnMut(&str)) -> Result<(), SimulationError> {
+    fn open(&mut self, on_status: &mut dyn FnMut(&str)) -> Result<(), SimulationError> {
         let count = self.nodes.len();
         (0..count).try_for_each(|i| {
-            doing(&format!("agencies connect: {} of {count}", i + 1));
+            on_status(&format!("agencies connect: {} of {count}", i + 1));
             self.connect(i)
         })
     }
@@ -140,9 +140,9 @@ impl Federation {
     fn step(
         &mut self,
         observe: &mut dyn FnMut(&RoundEntry),
-        doing: &mut dyn FnMut(&str),
+        on_status: &mut dyn FnMut(&str),
     ) -> Result<bool, SimulationError> {
-        self.carry_out(observe)?;
+        self.apply_effects(observe)?;
         if let Some((complete, reason)) = self.ended.take() {
             // Deliver the end of the job, so that the nodes settle their budget ledgers.
             self.work(&mut |_| {});
@@ -154,7 +154,7 @@ impl Federation {
         }
         let round = self.coordinator.state().completed;
         let running = self.coordinator.progress().phase == JobPhase::Round;
-        for i in self.lifecycle.dying(round, running, |i| self.nodes[i].has_mail()) {
+        for i in self.lifecycle.crashing(round, running, |i| self.nodes[i].has_frames()) {
             tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "dies");
             self.nodes[i].kill();
             self.event(Event::Disconnected(index(i)));
@@ -163,8 +163,8 @@ impl Federation {
             tracing::info!(target: LOG_TARGET, agency = %self.nodes[i].agency(), round, "starts again");
             self.connect(i)?;
         }
-        self.carry_out(observe)?;
-        if !self.nodes.iter().any(VirtualNode::has_mail) {
+        self.apply_effects(observe)?;
+        if !self.nodes.iter().any(VirtualNode::has_frames) {
             // No frames are pending, so advance the clock. Waiting for missing agencies brings their restart closer;
             // the pause before a retry does not.
             let progress = self.coordinator.progress();
@@ -173,23 +173,27 @@ impl Federation {
             if progress.phase == JobPhase::Waiting && present < needed {
                 self.lifecycle.wait();
             }
-            self.clock.wait(IDLE);
+            self.clock.wait(IDLE_MILLIS);
             self.event(Event::Tick);
             return Ok(false);
         }
         let sent = match self.coordinator.progress().phase {
             // Later rounds report progress through their log entries.
             _ if !self.round_millis.is_empty() => self.work(&mut |_| {}),
-            JobPhase::Offering => self.work(&mut said("agencies check the job", doing)),
-            JobPhase::Keying => self.work(&mut said("agencies agree on keys", doing)),
-            _ => self.work(&mut said("agencies work on the first round", doing)),
+            JobPhase::Offering => {
+                self.work(&mut progress_reporter("agencies check the job", on_status))
+            }
+            JobPhase::Keying => {
+                self.work(&mut progress_reporter("agencies agree on keys", on_status))
+            }
+            _ => self.work(&mut progress_reporter("agencies work on the first round", on_status)),
         };
         self.clock.exchange();
         for (i, frames) in sent {
             let protocol = frames.iter().filter(|f| is_protocol(f)).count();
             self.lifecycle.sent(i, round, running, protocol);
             for frame in frames {
-                self.keep_source(&frame)?;
+                self.record_source(&frame)?;
                 if let Some(event) = self.bridge.event(index(i), frame) {
                     self.event(event);
                 }
@@ -202,19 +206,19 @@ impl Federation {
     /// completed and total counts.
     fn work(&mut self, done: &mut dyn FnMut((usize, usize))) -> Vec<(usize, Vec<FromNode>)> {
         let clock = self.clock;
-        let busy = self.nodes.iter_mut().enumerate().filter(|(_, node)| node.has_mail());
+        let busy = self.nodes.iter_mut().enumerate().filter(|(_, node)| node.has_frames());
         let busy: Vec<_> = busy.collect();
         let count = busy.len();
         parallel::map(
-            self.at_once,
+            self.concurrency,
             busy,
-            |(i, node)| (i, node.work(clock)),
-            |through| done((through, count)),
+            |(i, node)| (i, node.process_frames(clock)),
+            |completed| done((completed, count)),
         )
     }
 
     /// Adds an agency's source statement to the evidence.
-    fn keep_source(&mut self, frame: &FromNode) -> Result<(), SimulationError> {
+    fn record_source(&mut self, frame: &FromNode) -> Result<(), SimulationError> {
         let FromNode::JobReply(JobReply { source: Some(source), .. }) = frame else {
             return Ok(());
         };
@@ -244,7 +248,10 @@ impl Federation {
         self.effects.extend(effects);
     }
 
-    fn carry_out(&mut self, observe: &mut dyn FnMut(&RoundEntry)) -> Result<(), SimulationError> {
+    fn apply_effects(
+        &mut self,
+        observe: &mut dyn FnMut(&RoundEntry),
+    ) -> Result<(), SimulationError> {
         for effect in std::mem::take(&mut self.effects) {
             if let Some((to, frames)) = self.bridge.frames(&effect) {
                 if let Some(node) = self.nodes.get_mut(usize::from(to.0)) {
@@ -292,8 +299,11 @@ impl Federation {
 }
 
 /// Returns a callback that reports a step with its progress.
-fn said<'a>(what: &'a str, doing: &'a mut dyn FnMut(&str)) -> impl FnMut((usize, usize)) + 'a {
-    move |(through, count)| doing(&format!("{what}: {through} of {count}"))
+fn progress_reporter<'a>(
+    what: &'a str,
+    on_status: &'a mut dyn FnMut(&str),
+) -> impl FnMut((usize, usize)) + 'a {
+    move |(completed, count)| on_status(&format!("{what}: {completed} of {count}"))
 }
 
 fn index(i: usize) -> NodeIndex {

@@ -21,9 +21,9 @@ fn every_step_before_the_first_round_is_told_of() {
     };
     let (mut said, mut rounds) = (Vec::new(), 0);
     let doing = &mut |text: &str| said.push(text.to_owned());
-    let outcome = run_watched(
+    let outcome = run_resumable(
         &setup,
-        &mut KeptRounds::default(),
+        &mut SavedRounds::default(),
         &mut |_| rounds += 1,
         doing,
         &mut |_, _| (),

@@ -130,7 +130,9 @@ pub fn calculate(settings: &Settings, rates: &Rates) -> Result<Calculation, Simu
         return Err(SimulationError::Settings(text));
     };
     if settings.dim == 0 {
-        return Err(SimulationError::Settings("the vector has no lanes: --dim must be at least 1".into()));
+        return Err(SimulationError::Settings(
+            "the vector has no lanes: --dim must be at least 1".into(),
+        ));
     }
     let max_value = check_range(settings, bits)?;
     let cohort = settings.cohort.unwrap_or(settings.nodes);
@@ -149,8 +151,8 @@ pub fn calculate(settings: &Settings, rates: &Rates) -> Result<Calculation, Simu
         tolerated_dropouts: t.tolerated_dropouts(cohort),
         honest_survivors: t.u_min.saturating_sub(t.corrupt),
         max_value,
-        traffic: Traffic::of(&shape),
-        times: Times::of(&shape, settings.dropout, rates),
+        traffic: Traffic::estimate(&shape),
+        times: Times::estimate(&shape, settings.dropout, rates),
     })
 }
 
@@ -158,12 +160,12 @@ pub fn calculate(settings: &Settings, rates: &Rates) -> Result<Calculation, Simu
 fn check_range(settings: &Settings, bits: LaneBits) -> Result<u64, SimulationError> {
     let half = 1u64 << (bits.bits() - 1);
     let n = u64::from(settings.nodes);
-    let most = (half - 1) / n;
+    let max_safe = (half - 1) / n;
     match settings.max_value {
-        Some(asked) if asked > most => {
-            let sum = u128::from(asked) * u128::from(n);
+        Some(requested) if requested > max_safe => {
+            let sum = u128::from(requested) * u128::from(n);
             let needed = 129 - sum.leading_zeros();
-            let way_out = if needed <= 32 {
+            let remedy = if needed <= 32 {
                 format!("use lanes of {needed} bits (--bits {needed})")
             } else {
                 format!(
@@ -172,13 +174,13 @@ fn check_range(settings: &Settings, bits: LaneBits) -> Result<u64, SimulationErr
                 )
             };
             Err(SimulationError::Settings(format!(
-                "the sum could wrap: {n} agencies with values up to {asked} reach {sum}, lanes of \
-                 {} bits end at {}; {way_out}",
+                "the sum could wrap: {n} agencies with values up to {requested} reach {sum}, lanes of \
+                 {} bits end at {}; {remedy}",
                 bits.bits(),
                 half - 1
             )))
         }
-        _ => Ok(most),
+        _ => Ok(max_safe),
     }
 }
 
@@ -201,17 +203,17 @@ mod tests {
     }
 
     fn refused(settings: &Settings) -> String {
-        calculate(settings, &Rates::of_reference()).unwrap_err().to_string()
+        calculate(settings, &Rates::reference()).unwrap_err().to_string()
     }
 
     #[test]
     fn the_numbers_are_those_of_the_protocol() {
-        let c = calculate(&settings(10), &Rates::of_reference()).unwrap();
+        let c = calculate(&settings(10), &Rates::reference()).unwrap();
         assert_eq!((c.graph, c.degree, c.corrupt, c.quorum), ("complete", 9, 2, 7));
         assert_eq!((c.shamir_t, c.u_min, c.tolerated_dropouts), (7, 8, 2));
         assert_eq!(c.honest_survivors, 6);
         let large = Settings { dropout: 0.05, corrupt: 0.05, ..settings(500) };
-        let c = calculate(&large, &Rates::of_reference()).unwrap();
+        let c = calculate(&large, &Rates::reference()).unwrap();
         assert_eq!(c.graph, "sparse");
         assert!(c.degree < 100 && c.shamir_t < c.degree, "{c:?}");
     }
@@ -225,7 +227,7 @@ mod tests {
         assert!(
             calculate(
                 &Settings { bits: 17, max_value: Some(5000), ..settings(10) },
-                &Rates::of_reference()
+                &Rates::reference()
             )
             .is_ok()
         );

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tributary_render::{Section, in_lines};
+use tributary_render::{Section, format_sections};
 
 use super::Calculation;
 
@@ -10,8 +10,8 @@ impl fmt::Display for Calculation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { nodes, dim, bits, .. } = self;
         writeln!(f, "secure aggregation among {nodes} agencies, {dim} lanes of {bits} bits\n")?;
-        let sections = [&self.thresholds()[..], &self.costs(), &self.meaning()].concat();
-        f.write_str(in_lines(&sections).trim_end())
+        let sections = [&self.thresholds()[..], &self.costs(), &self.guarantees()].concat();
+        f.write_str(format_sections(&sections).trim_end())
     }
 }
 
@@ -31,7 +31,7 @@ impl Calculation {
                 ("sums are opened with at least", format!("{} of {nodes} agencies", self.u_min)),
                 ("a lane takes values up to", format!("{} from every agency", self.max_value)),
             ]),
-            Section::new("Tolerated").say(format!(
+            Section::new("Tolerated").paragraph(format!(
                 "{tolerated_dropouts} of the {cohort} agencies invited to a round may vanish at any point; with one more \
                  the attempt ends with its reason and the next begins with fresh noise and masks"
             )),
@@ -40,22 +40,24 @@ impl Calculation {
 
     fn costs(&self) -> [Section; 2] {
         let Self { traffic, times, .. } = self;
-        let both = |vector, control| format!("{} + {} of control", bytes(vector), bytes(control));
+        let both = |vector, control| {
+            format!("{} + {} of control", format_bytes(vector), format_bytes(control))
+        };
         [
             Section::new("Traffic of a round, frames only").facts([
                 ("an agency sends", both(traffic.vector_up, traffic.control_up)),
                 ("an agency receives", both(traffic.sum_down, traffic.control_down)),
-                ("the aggregator moves", bytes(traffic.aggregator)),
+                ("the aggregator moves", format_bytes(traffic.aggregator)),
             ]),
             Section::new("Computation of a round on one core of this machine, masks only").facts([
-                ("an agency masks its vector in", seconds(times.node_masking)),
-                ("the aggregator unmasks a sum in", seconds(times.unmasking)),
-                ("with the expected dropouts in", seconds(times.unmasking_with_dropouts)),
+                ("an agency masks its vector in", format_seconds(times.node_masking)),
+                ("the aggregator unmasks a sum in", format_seconds(times.unmasking)),
+                ("with the expected dropouts in", format_seconds(times.unmasking_with_dropouts)),
             ]),
         ]
     }
 
-    fn meaning(&self) -> [Section; 3] {
+    fn guarantees(&self) -> [Section; 3] {
         let Self { nodes, u_min, corrupt: c, honest_survivors: h, .. } = *self;
         let sum = format!("one sum a round, over at least {u_min} agencies, however it cheats");
         let colluding = format!(
@@ -80,13 +82,13 @@ impl Calculation {
                     "that a sum over {h} honest agencies hides one of them well: that is what the noise of differential \
                      privacy is for; that an agency sends a useful vector; that a round ends"
                 )])
-                .say_all((h < 5).then_some(few)),
+                .paragraphs((h < 5).then_some(few)),
         ]
     }
 }
 
 /// Formats a byte count with a decimal unit.
-pub(super) fn bytes(count: u64) -> String {
+pub(super) fn format_bytes(count: u64) -> String {
     let units = ["kB", "MB", "GB", "TB"];
     if count < 1000 {
         return format!("{count} B");
@@ -103,7 +105,7 @@ pub(super) fn bytes(count: u64) -> String {
 }
 
 /// Formats a duration with a suitable unit.
-pub(super) fn seconds(s: f64) -> String {
+pub(super) fn format_seconds(s: f64) -> String {
     match s {
         s if s < 1e-3 => format!("{:.0} us", s * 1e6),
         s if s < 1.0 => format!("{:.1} ms", s * 1e3),
@@ -120,7 +122,7 @@ mod tests {
 
     #[test]
     fn it_says_in_words_what_is_and_is_not_learned() {
-        let text = calculate(&settings(10), &Rates::of_reference()).unwrap().to_string();
+        let text = calculate(&settings(10), &Rates::reference()).unwrap().to_string();
         for words in [
             "over at least 8 agencies, however it cheats",
             "with up to 2 agencies on its side",
@@ -132,12 +134,18 @@ mod tests {
         }
         assert!(!text.contains("NOTE"));
         let few = Settings { min_survivors: 4, ..settings(5) };
-        assert!(calculate(&few, &Rates::of_reference()).unwrap().to_string().contains("NOTE"));
+        assert!(calculate(&few, &Rates::reference()).unwrap().to_string().contains("NOTE"));
     }
 
     #[test]
     fn numbers_are_said_as_people_say_them() {
-        assert_eq!([bytes(7), bytes(1500), bytes(40_000_000)], ["7 B", "1.5 kB", "40 MB"]);
-        assert_eq!([seconds(2e-6), seconds(0.0123), seconds(61.2)], ["2 us", "12.3 ms", "61.2 s"]);
+        assert_eq!(
+            [format_bytes(7), format_bytes(1500), format_bytes(40_000_000)],
+            ["7 B", "1.5 kB", "40 MB"]
+        );
+        assert_eq!(
+            [format_seconds(2e-6), format_seconds(0.0123), format_seconds(61.2)],
+            ["2 us", "12.3 ms", "61.2 s"]
+        );
     }
 }

@@ -14,7 +14,7 @@ use crate::SimulationError;
 pub type Result<T> = std::result::Result<T, SimulationError>;
 
 /// Returns the error for a trial that cannot continue.
-pub fn stopped(why: impl ToString) -> SimulationError {
+pub fn trial_error(why: impl ToString) -> SimulationError {
     SimulationError::federation(why)
 }
 
@@ -57,7 +57,7 @@ pub struct Party<V> {
     config: NodeConfig,
     /// The fields that all rounds' views share.
     base: RoundView,
-    facts: Facts,
+    context: RoundContext,
     keys: Keys,
     round: Option<NodeRound>,
     rng: SecretRng,
@@ -69,7 +69,7 @@ pub struct Party<V> {
 
 /// The number of a round, with the state and result that it builds on.
 #[derive(Debug, Clone, Copy)]
-pub struct Facts {
+pub struct RoundContext {
     /// Number of the round.
     pub round: u32,
     /// Hash of the state.
@@ -78,7 +78,7 @@ pub struct Facts {
     pub previous: Digest,
 }
 
-impl Facts {
+impl RoundContext {
     /// Before the first round.
     pub const START: Self = Self { round: 0, state: Digest::ZERO, previous: Digest::ZERO };
 
@@ -90,7 +90,7 @@ impl Facts {
 }
 
 /// Derives a placeholder state hash from a sum, since a trial has no model.
-pub fn state_of(sum_root: &Digest) -> Digest {
+pub fn state_from_sum(sum_root: &Digest) -> Digest {
     hash("trial state", &[&sum_root.0])
 }
 
@@ -100,9 +100,9 @@ impl<V: Vectors> Party<V> {
     /// # Errors
     /// If the system gives no randomness.
     pub fn new(config: NodeConfig, base: RoundView, vectors: V) -> Result<Self> {
-        let rng = SecretRng::from_os().map_err(stopped)?;
-        let (keys, facts) = (Keys::None, Facts::START);
-        Ok(Self { config, base, facts, keys, round: None, rng, vectors, certified: 0 })
+        let rng = SecretRng::from_os().map_err(trial_error)?;
+        let (keys, facts) = (Keys::None, RoundContext::START);
+        Ok(Self { config, base, context: facts, keys, round: None, rng, vectors, certified: 0 })
     }
 
     /// Handles a message from the aggregator.
@@ -114,26 +114,26 @@ impl<V: Vectors> Party<V> {
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
                 let Keys::Ready(epoch) = &mut self.keys else {
-                    return Err(stopped("a round without an epoch"));
+                    return Err(trial_error("a round without an epoch"));
                 };
-                let view = self.facts.view(&self.base);
+                let view = self.context.view(&self.base);
                 let rng = &mut self.rng;
                 let opened = NodeRound::open(&self.config, epoch, MAX_ATTEMPTS, start, &view, rng)
-                    .map_err(stopped)?;
+                    .map_err(trial_error)?;
                 self.round = Some(opened.0);
                 vec![NodeOutput::Send(opened.1)]
             }
-            message => match self.keying(message)? {
+            message => match self.handle_key_agreement(message)? {
                 Ok(answer) => answer.into_iter().map(NodeOutput::Send).collect(),
-                Err(message) => self.machine()?.handle(*message).map_err(stopped)?,
+                Err(message) => self.machine()?.handle(*message).map_err(trial_error)?,
             },
         };
-        self.carry_out(outputs, &mut replies)?;
+        self.apply_outputs(outputs, &mut replies)?;
         Ok(replies)
     }
 
     /// Handles a key agreement message and returns the reply. Any other message is handed back.
-    fn keying(
+    fn handle_key_agreement(
         &mut self,
         message: ServerMessage,
     ) -> Result<std::result::Result<Option<NodeMessage>, Box<ServerMessage>>> {
@@ -141,19 +141,19 @@ impl<V: Vectors> Party<V> {
         let (keys, answer) = match (keys, message) {
             (_, ServerMessage::EpochStart(start)) => {
                 let opened = NodeEpochHello::open(&self.config, &start, &mut self.rng);
-                let (state, hello) = opened.map_err(stopped)?;
+                let (state, hello) = opened.map_err(trial_error)?;
                 (Keys::Hello(state), Some(hello))
             }
             (Keys::Hello(state), ServerMessage::EpochHellos(message)) => {
-                let (state, reveal) = state.on_hellos(&message).map_err(stopped)?;
+                let (state, reveal) = state.on_hellos(&message).map_err(trial_error)?;
                 (Keys::Peers(state), reveal)
             }
             (Keys::Peers(state), ServerMessage::EpochPeers(message)) => {
-                let (state, kem) = state.on_peers(message).map_err(stopped)?;
+                let (state, kem) = state.on_peers(message).map_err(trial_error)?;
                 (Keys::Kem(state), Some(kem))
             }
             (Keys::Kem(state), ServerMessage::EpochKems(message)) => {
-                let (epoch, done) = state.on_kems(&message).map_err(stopped)?;
+                let (epoch, done) = state.on_kems(&message).map_err(trial_error)?;
                 (Keys::Ready(Box::new(epoch)), Some(done))
             }
             (keys, message) => {
@@ -165,7 +165,7 @@ impl<V: Vectors> Party<V> {
         Ok(Ok(answer))
     }
 
-    fn carry_out(&mut self, outputs: Vec<NodeOutput>, replies: &mut Vec<Reply>) -> Result<()> {
+    fn apply_outputs(&mut self, outputs: Vec<NodeOutput>, replies: &mut Vec<Reply>) -> Result<()> {
         for output in outputs {
             let more = match output {
                 NodeOutput::Send(message) => {
@@ -177,37 +177,38 @@ impl<V: Vectors> Party<V> {
                     continue;
                 }
                 NodeOutput::VectorNeeded => {
-                    let vector = self.vectors.vector(self.facts.round)?;
-                    let machine = self.round.as_mut().ok_or_else(|| stopped("no round is open"))?;
-                    machine.provide_vector(vector).map_err(stopped)?
+                    let vector = self.vectors.vector(self.context.round)?;
+                    let machine =
+                        self.round.as_mut().ok_or_else(|| trial_error("no round is open"))?;
+                    machine.provide_vector(vector).map_err(trial_error)?
                 }
                 NodeOutput::ChargeNeeded { .. } => {
-                    self.machine()?.release_upload().map_err(stopped)?
+                    self.machine()?.release_upload().map_err(trial_error)?
                 }
                 NodeOutput::Opened { sum, sum_root, .. } => {
                     self.vectors.opened(sum)?;
-                    let state = state_of(&sum_root);
-                    self.machine()?.acknowledge_result(state).map_err(stopped)?
+                    let state = state_from_sum(&sum_root);
+                    self.machine()?.acknowledge_result(state).map_err(trial_error)?
                 }
                 NodeOutput::Certified(quorum) => {
-                    let (round, state) = (self.facts.round + 1, quorum.state_hash);
-                    self.facts = Facts { round, state, previous: quorum.digest() };
+                    let (round, state) = (self.context.round + 1, quorum.state_hash);
+                    self.context = RoundContext { round, state, previous: quorum.digest() };
                     self.certified += 1;
                     self.round = None;
                     continue;
                 }
                 NodeOutput::Complained { against, why } => {
-                    return Err(stopped(format!("the shares of node {against}: {why}")));
+                    return Err(trial_error(format!("the shares of node {against}: {why}")));
                 }
-                NodeOutput::Stopped(fault) => return Err(stopped(fault)),
-                NodeOutput::Aborted(abort) => return Err(stopped(abort)),
+                NodeOutput::Stopped(fault) => return Err(trial_error(fault)),
+                NodeOutput::Aborted(abort) => return Err(trial_error(abort)),
             };
-            self.carry_out(more, replies)?;
+            self.apply_outputs(more, replies)?;
         }
         Ok(())
     }
 
     fn machine(&mut self) -> Result<&mut NodeRound> {
-        self.round.as_mut().ok_or_else(|| stopped("a message of a round while none is open"))
+        self.round.as_mut().ok_or_else(|| trial_error("a message of a round while none is open"))
     }
 }

@@ -32,7 +32,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn of(shape: &Shape) -> Self {
+    pub(super) fn estimate(shape: &Shape) -> Self {
         let t = shape.thresholds;
         let cohort = u64::from(shape.cohort);
         // Peers within the cohort; on average if the cohort is a part of the roster.
@@ -99,7 +99,7 @@ impl Rates {
 
     /// Returns the rates of one EPYC Milan class core, for tests.
     #[must_use]
-    pub fn of_reference() -> Self {
+    pub fn reference() -> Self {
         Self { mask_narrow: 0.16e-9, mask_wide: 0.32e-9 }
     }
 }
@@ -130,17 +130,18 @@ pub struct Times {
 }
 
 impl Times {
-    pub(super) fn of(shape: &Shape, dropout: f64, rates: &Rates) -> Self {
+    pub(super) fn estimate(shape: &Shape, dropout: f64, rates: &Rates) -> Self {
         let rate = if shape.bits.is_narrow() { rates.mask_narrow } else { rates.mask_wide };
         let one = f64::from(shape.dim) * rate;
         let peers = f64::from(shape.thresholds.degree.min(shape.cohort - 1));
         let cohort = f64::from(shape.cohort);
-        let most = f64::from(shape.thresholds.tolerated_dropouts(shape.cohort));
-        let gone = (dropout * cohort).floor().min(most);
+        let max_dropouts = f64::from(shape.thresholds.tolerated_dropouts(shape.cohort));
+        let dropouts = (dropout * cohort).floor().min(max_dropouts);
         Self {
             node_masking: one * (peers + 1.0),
             unmasking: one * cohort,
-            unmasking_with_dropouts: one * (cohort - gone + gone * peers * (1.0 - gone / cohort)),
+            unmasking_with_dropouts: one
+                * (cohort - dropouts + dropouts * peers * (1.0 - dropouts / cohort)),
         }
     }
 }

@@ -17,8 +17,8 @@ use tributary_secagg::{
     RoundView, ServerConfig, ServerEpoch, ServerMessage, ServerOutput, ServerRound, hash,
 };
 
-use super::page::{bytes, seconds};
-use super::party::{Party, Reply, Result, Vectors, state_of, stopped};
+use super::page::{format_bytes, format_seconds};
+use super::party::{Party, Reply, Result, Vectors, state_from_sum, trial_error};
 use super::{Settings, thresholds};
 use crate::parallel;
 
@@ -55,32 +55,34 @@ pub fn run(
     threads: NonZeroUsize,
     step: &mut dyn FnMut(&str),
 ) -> Result<Trial> {
-    let mut world = World::new(settings, threads)?;
+    let mut world = TrialFederation::new(settings, threads)?;
     step("agreeing on keys");
     let started = Instant::now();
     let (epoch, out) = ServerEpoch::open(&world.server, 1, NodeSet::new(settings.nodes));
     let mut machine = Machine::Epoch(Box::new(epoch));
-    world.settle(&mut machine, out)?;
-    let Machine::Epoch(epoch) = machine else { return Err(stopped("the key agreement is gone")) };
-    let facts = epoch.facts().cloned().ok_or_else(|| stopped("keys were not agreed on"))?;
+    world.run_until_idle(&mut machine, out)?;
+    let Machine::Epoch(epoch) = machine else {
+        return Err(trial_error("the key agreement is gone"));
+    };
+    let facts = epoch.facts().cloned().ok_or_else(|| trial_error("keys were not agreed on"))?;
     let key_agreement = started.elapsed().as_secs_f64();
 
     step("running the round");
     world.traffic = (0, 0);
     world.aggregator = 0.0;
     let started = Instant::now();
-    let cohort = NodeSet::of(settings.nodes, (0..world.cohort).map(NodeIndex));
+    let cohort = NodeSet::from_nodes(settings.nodes, (0..world.cohort).map(NodeIndex));
     let opened = ServerRound::open(&world.server, &facts, world.view.clone(), cohort);
-    let (round, out) = opened.map_err(stopped)?;
+    let (round, out) = opened.map_err(trial_error)?;
     let mut machine = Machine::Round(Box::new(round));
-    world.settle(&mut machine, out)?;
+    world.run_until_idle(&mut machine, out)?;
     let round = started.elapsed().as_secs_f64();
-    let (sum, survivors) = world.opened.take().ok_or_else(|| stopped("no sum was opened"))?;
+    let (sum, survivors) = world.opened.take().ok_or_else(|| trial_error("no sum was opened"))?;
     let nodes = u64::from(world.cohort);
     Ok(Trial {
         survivors: survivors.len(),
-        vanished: world.gone.len(),
-        exact: sum == expected(&survivors, &world.view),
+        vanished: world.dropouts.len(),
+        exact: sum == expected_sum(&survivors, &world.view),
         sent: world.traffic.0 / nodes,
         received: world.traffic.1 / nodes,
         key_agreement,
@@ -98,7 +100,7 @@ struct TestVector {
 
 impl Vectors for TestVector {
     fn vector(&mut self, _: u32) -> Result<Lanes> {
-        Ok(expected(&NodeSet::of(u16::MAX, [self.node]), &self.view))
+        Ok(expected_sum(&NodeSet::from_nodes(u16::MAX, [self.node]), &self.view))
     }
 
     fn opened(&mut self, _: Lanes) -> Result<()> {
@@ -107,7 +109,7 @@ impl Vectors for TestVector {
 }
 
 /// The sum of some nodes' vectors.
-fn expected(nodes: &NodeSet, view: &RoundView) -> Lanes {
+fn expected_sum(nodes: &NodeSet, view: &RoundView) -> Lanes {
     let mut sum = Lanes::zeros(view.lane_bits, view.vector_len as usize);
     for node in nodes.iter() {
         let lane_value = |lane: usize| {
@@ -129,21 +131,21 @@ fn expected(nodes: &NodeSet, view: &RoundView) -> Lanes {
 }
 
 /// Frames that wait for a node.
-type Mail = Vec<Arc<Vec<u8>>>;
+type Inbox = Vec<Arc<Vec<u8>>>;
 
 enum Machine {
     Epoch(Box<ServerEpoch>),
     Round(Box<ServerRound>),
 }
 
-struct World {
+struct TrialFederation {
     server: ServerConfig,
     parties: Vec<Party<TestVector>>,
     view: RoundView,
     cohort: u16,
     limits: Limits,
     /// The nodes chosen to drop out.
-    gone: NodeSet,
+    dropouts: NodeSet,
     vanished: bool,
     threads: NonZeroUsize,
     /// Bytes from and to all nodes.
@@ -152,17 +154,17 @@ struct World {
     opened: Option<(Lanes, NodeSet)>,
 }
 
-impl World {
+impl TrialFederation {
     fn new(settings: &Settings, threads: NonZeroUsize) -> Result<Self> {
         let thresholds = thresholds(settings)?;
         let n = settings.nodes;
-        let identity = || Identity::generate().map(Arc::new).map_err(stopped);
+        let identity = || Identity::generate().map(Arc::new).map_err(trial_error);
         let keys = (0..n).map(|_| identity()).collect::<Result<Vec<_>>>()?;
         let (members, aggregator) =
             (keys.iter().map(|key| key.verifying_key()).collect(), identity()?);
         let roster =
             Roster::new(hash("trial", &[]), members, aggregator.verifying_key(), thresholds);
-        let roster = Arc::new(roster.map_err(stopped)?);
+        let roster = Arc::new(roster.map_err(trial_error)?);
         let view = RoundView {
             round: 0,
             attempt: 0,
@@ -174,24 +176,24 @@ impl World {
             previous: Digest::ZERO,
         };
         let party = |(node, key): (NodeIndex, &Arc<Identity>)| {
-            let config = NodeConfig::new(roster.clone(), node, key.clone()).map_err(stopped)?;
+            let config = NodeConfig::new(roster.clone(), node, key.clone()).map_err(trial_error)?;
             let vectors = TestVector { node, view: view.clone() };
             Party::new(config, view.clone(), vectors)
         };
         let parties = (0..n).map(NodeIndex).zip(&keys).map(party).collect::<Result<Vec<_>>>()?;
         let cohort = settings.cohort.unwrap_or(n);
-        let most = thresholds.tolerated_dropouts(cohort);
-        let count = ((f64::from(cohort) * settings.dropout + 1e-9) as u16).min(most);
+        let max_dropouts = thresholds.tolerated_dropouts(cohort);
+        let count = ((f64::from(cohort) * settings.dropout + 1e-9) as u16).min(max_dropouts);
         // Spread over the roster.
         let place = |k: u16| NodeIndex((k * 2 + 1) * (cohort / (count.max(1) * 2)).max(1) % cohort);
-        let server = ServerConfig::new(roster.clone(), aggregator).map_err(stopped)?;
+        let server = ServerConfig::new(roster.clone(), aggregator).map_err(trial_error)?;
         Ok(Self {
             server: server.with_threads(threads),
             parties,
             view,
             cohort,
             limits: Limits::for_members(n),
-            gone: NodeSet::of(n, (0..count).map(place)),
+            dropouts: NodeSet::from_nodes(n, (0..count).map(place)),
             vanished: false,
             threads,
             traffic: (0, 0),
@@ -201,7 +203,7 @@ impl World {
     }
 
     /// Delivers messages until no party has any left to send.
-    fn settle(&mut self, machine: &mut Machine, mut out: Vec<ServerOutput>) -> Result<()> {
+    fn run_until_idle(&mut self, machine: &mut Machine, mut out: Vec<ServerOutput>) -> Result<()> {
         while !out.is_empty() {
             let (mut mail, had_vanished) = (vec![Vec::new(); self.parties.len()], self.vanished);
             for output in std::mem::take(&mut out) {
@@ -213,13 +215,13 @@ impl World {
                     ServerOutput::Opened { sum, survivors, sum_root } => {
                         self.opened = Some((sum.unpack(), survivors));
                         if let Machine::Round(round) = machine {
-                            out.extend(round.provide_state(state_of(&sum_root)));
+                            out.extend(round.provide_state(state_from_sum(&sum_root)));
                         }
                     }
                     ServerOutput::Certified(_) => {}
-                    ServerOutput::Aborted(abort) => return Err(stopped(abort)),
+                    ServerOutput::Aborted(abort) => return Err(trial_error(abort)),
                     ServerOutput::Evicted { node, why, .. } => {
-                        return Err(stopped(format!("node {node}: {why}")));
+                        return Err(trial_error(format!("node {node}: {why}")));
                     }
                 }
             }
@@ -227,18 +229,18 @@ impl World {
                 for reply in replies? {
                     match reply {
                         Reply::Message(message) => {
-                            out.extend(self.hand_in(machine, node, &message)?)
+                            out.extend(self.deliver_to_aggregator(machine, node, &message)?)
                         }
                         Reply::Upload(upload) => {
                             for message in upload {
-                                out.extend(self.hand_in(machine, node, &message)?);
+                                out.extend(self.deliver_to_aggregator(machine, node, &message)?);
                             }
                         }
                     }
                 }
             }
             if let (Machine::Round(round), true) = (&mut *machine, self.vanished && !had_vanished) {
-                out.extend(self.gone.iter().flat_map(|node| round.drop_node(node)));
+                out.extend(self.dropouts.iter().flat_map(|node| round.drop_node(node)));
             }
         }
         Ok(())
@@ -247,14 +249,14 @@ impl World {
     /// Queues a message for nodes. Dropouts receive nothing after the upload grant.
     fn post(
         &mut self,
-        mail: &mut [Mail],
+        mail: &mut [Inbox],
         nodes: impl IntoIterator<Item = NodeIndex>,
         message: &ServerMessage,
     ) {
         let frame = Arc::new(message.encode());
         for node in nodes {
             let own = mail.get_mut(usize::from(node.0));
-            if let Some(own) = own.filter(|_| !(self.vanished && self.gone.contains(node))) {
+            if let Some(own) = own.filter(|_| !(self.vanished && self.dropouts.contains(node))) {
                 self.traffic.1 += frame.len() as u64;
                 own.push(frame.clone());
             }
@@ -263,13 +265,14 @@ impl World {
     }
 
     /// Returns each node's replies to its queued frames.
-    fn answers(&mut self, mail: Vec<Mail>) -> Vec<(NodeIndex, Result<Vec<Reply>>)> {
+    fn answers(&mut self, mail: Vec<Inbox>) -> Vec<(NodeIndex, Result<Vec<Reply>>)> {
         let limits = &self.limits;
-        let answer = |party: &mut Party<TestVector>, mail: Mail| {
+        let answer = |party: &mut Party<TestVector>, mail: Inbox| {
             let mut replies = Vec::new();
             for frame in mail {
-                replies
-                    .extend(party.handle(ServerMessage::decode(&frame, limits).map_err(stopped)?)?);
+                replies.extend(
+                    party.handle(ServerMessage::decode(&frame, limits).map_err(trial_error)?)?,
+                );
             }
             Ok(replies)
         };
@@ -282,7 +285,7 @@ impl World {
         )
     }
 
-    fn hand_in(
+    fn deliver_to_aggregator(
         &mut self,
         machine: &mut Machine,
         node: NodeIndex,
@@ -290,14 +293,14 @@ impl World {
     ) -> Result<Vec<ServerOutput>> {
         let frame = message.encode();
         self.traffic.0 += frame.len() as u64;
-        let message = NodeMessage::decode(&frame, &self.limits).map_err(stopped)?;
+        let message = NodeMessage::decode(&frame, &self.limits).map_err(trial_error)?;
         let started = Instant::now();
         let out = match machine {
             Machine::Epoch(epoch) => epoch.handle(node, message),
             Machine::Round(round) => round.handle(node, message),
         };
         self.aggregator += started.elapsed().as_secs_f64();
-        out.map_err(stopped)
+        out.map_err(trial_error)
     }
 }
 
@@ -315,15 +318,15 @@ impl fmt::Display for Trial {
         writeln!(
             f,
             "  an agency sent, received         {}, {}",
-            bytes(self.sent),
-            bytes(self.received)
+            format_bytes(self.sent),
+            format_bytes(self.received)
         )?;
-        writeln!(f, "  key agreement, all parties       {}", seconds(self.key_agreement))?;
+        writeln!(f, "  key agreement, all parties       {}", format_seconds(self.key_agreement))?;
         write!(
             f,
             "  the round, all parties           {}, of it {} at the aggregator",
-            seconds(self.round),
-            seconds(self.aggregator)
+            format_seconds(self.round),
+            format_seconds(self.aggregator)
         )
     }
 }
@@ -345,7 +348,7 @@ mod tests {
             let settings = Settings { bits, dropout: 0.0, dim: 70_000, ..settings(10) };
             let found = trial(&settings);
             assert!(found.exact && found.survivors == 10 && found.certified == 10, "{found:?}");
-            let traffic = calculate(&settings, &Rates::of_reference()).unwrap().traffic;
+            let traffic = calculate(&settings, &Rates::reference()).unwrap().traffic;
             assert_eq!(found.sent, traffic.vector_up + traffic.control_up);
             assert_eq!(found.received, traffic.sum_down + traffic.control_down);
         }

@@ -5,23 +5,23 @@
 
 use std::collections::BTreeSet;
 
-use tributary_data::{Dataset, ListUse, Skipped};
+use tributary_data::{CategoryCoverage, Dataset, Skipped};
 use tributary_job::JobSpec;
 use tributary_job::spec::{BoundsFrom, DataSpec, FeatureSpec, LabelValues};
 
-use crate::error::{SimulationError, some_of};
+use crate::error::{SimulationError, join_truncated};
 use crate::tables::data::{DataDir, Tables};
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
 
 /// Fraction of a column's cells from which a warning is given.
-const NOTABLE: f64 = 0.05;
+const WARNING_SHARE: f64 = 0.05;
 
 /// Warning threshold for out-of-bounds cells. It is low because a missing-value code may be rare.
-const NOTABLE_BEYOND: f64 = 0.01;
+const CLAMPED_WARNING_SHARE: f64 = 0.01;
 
 /// Warning threshold for bounds that `simulate new` chose. It exceeds the clamped tails and typical sentinels together.
-const NOTABLE_BEYOND_DRAFTED: f64 = 0.25;
+const DRAFTED_CLAMPED_WARNING_SHARE: f64 = 0.25;
 
 impl Tables {
     /// Checks that a model can learn from the tables, which were read from `data`. Returns warnings about data that it
@@ -84,7 +84,7 @@ impl Tables {
     /// If a class is missing.
     pub fn check_test(&self, spec: &DataSpec) -> Result<(), SimulationError> {
         let is_binary = matches!(spec.label.values, LabelValues::Binary { .. });
-        match spec.label.lacks(&self.test.classes()).filter(|_| is_binary) {
+        match spec.label.describe_missing_class(&self.test.classes()).filter(|_| is_binary) {
             Some(lacks) => Err(SimulationError::Data(format!(
                 "column {:?} of the held-out records: {lacks}, and without both values they cannot measure a model",
                 spec.label.column
@@ -101,13 +101,14 @@ impl Tables {
         data: &DataDir,
     ) -> Result<Vec<String>, SimulationError> {
         let column = &spec.label.column;
-        let there: BTreeSet<u32> = self.silos.iter().flat_map(|(_, data)| data.classes()).collect();
-        if let Some(lacks) = spec.label.lacks(&there) {
-            return Err(self.nothing_in(data, column, &lacks));
+        let present: BTreeSet<u32> =
+            self.silos.iter().flat_map(|(_, data)| data.classes()).collect();
+        if let Some(lacks) = spec.label.describe_missing_class(&present) {
+            return Err(self.no_match_error(data, column, &lacks));
         }
         let LabelValues::Classes(classes) = &spec.label.values else { return Ok(Vec::new()) };
-        let absent = (0..).zip(classes).filter(|(class, _)| !there.contains(class));
-        let absent = some_of(absent.map(|(_, name)| format!("{name:?}")), ", ");
+        let absent = (0..).zip(classes).filter(|(class, _)| !present.contains(class));
+        let absent = join_truncated(absent.map(|(_, name)| format!("{name:?}")), ", ");
         let warning = format!("{column}: no row with {absent}, which the model then never learns");
         Ok(if absent.is_empty() { Vec::new() } else { vec![warning] })
     }
@@ -120,18 +121,19 @@ impl Tables {
         });
         let mut warnings = Vec::new();
         for (at, column) in columns.enumerate() {
-            let usage = |data: &Dataset| data.lists().get(at).copied().unwrap_or_default();
+            let usage =
+                |data: &Dataset| data.category_coverage().get(at).copied().unwrap_or_default();
             let all = self.silos.iter().map(|(_, data)| usage(data));
             let (listed, unlisted) =
                 all.fold((0, 0), |(a, b), list| (a + list.listed, b + list.unlisted));
             if listed == 0 && unlisted > 0 {
                 let problem = "no cell of any agency is one of the values that the job lists";
-                return Err(self.nothing_in(data, column, problem));
+                return Err(self.no_match_error(data, column, problem));
             }
             for (agency, data) in &self.silos {
-                let ListUse { listed, unlisted } = usage(data);
+                let CategoryCoverage { listed, unlisted } = usage(data);
                 let share = unlisted as f64 / (listed + unlisted).max(1) as f64;
-                if share >= NOTABLE {
+                if share >= WARNING_SHARE {
                     warnings.push(format!(
                         "{agency}: {:.0} % of {column} is in none of the job's values, so the model sees nothing there",
                         100.0 * share
@@ -154,9 +156,9 @@ impl Tables {
         });
         // `simulate new` clamps the tails of a column on purpose, and says so itself.
         let notable = if spec.bounds_from == BoundsFrom::Table {
-            NOTABLE_BEYOND_DRAFTED
+            DRAFTED_CLAMPED_WARNING_SHARE
         } else {
-            NOTABLE_BEYOND
+            CLAMPED_WARNING_SHARE
         };
         let column = &spec.label.column;
         let label = match spec.label.values {
@@ -179,7 +181,7 @@ impl Tables {
                 warnings.push(format!(
                     "{}: {:.0} % of {column} is below {min} or above {max} and counts as that bound; a code for missing \
                      values belongs in the scenario, as in tables.missing = [\"-99\"]",
-                    some_of(agencies, ", "),
+                    join_truncated(agencies, ", "),
                     100.0 * count as f64 / cells as f64
                 ));
             }
@@ -195,8 +197,8 @@ impl Tables {
         let mut warnings = Vec::new();
         for (at, (column, _)) in columns.enumerate().filter(|(_, (_, is_learned))| *is_learned) {
             for (agency, data) in &self.silos {
-                let share = data.missing(at) as f64 / data.len().max(1) as f64;
-                if share >= NOTABLE {
+                let share = data.count_missing(at) as f64 / data.len().max(1) as f64;
+                if share >= WARNING_SHARE {
                     warnings.push(format!(
                         "{agency}: {:.0} % of {column} is missing, and the model learns the mean there: leave such \
                          rows out",
@@ -209,10 +211,10 @@ impl Tables {
     }
 
     /// Returns the error for a column with none of the job's values, quoting the values found.
-    fn nothing_in(&self, data: &DataDir, column: &str, problem: &str) -> SimulationError {
+    fn no_match_error(&self, data: &DataDir, column: &str, problem: &str) -> SimulationError {
         match self.cells(data, column) {
             Ok(cells) => {
-                let cells = some_of(cells.iter().map(|cell| format!("{cell:?}")), ", ");
+                let cells = join_truncated(cells.iter().map(|cell| format!("{cell:?}")), ", ");
                 SimulationError::Data(format!("column {column:?}: {problem}; there are {cells}"))
             }
             Err(error) => error,
@@ -222,12 +224,12 @@ impl Tables {
     /// Returns the first distinct values of a column.
     fn cells(&self, data: &DataDir, column: &str) -> Result<BTreeSet<String>, SimulationError> {
         /// More values than a message can list.
-        const ENOUGH: usize = 20;
+        const MAX_EXAMPLES: usize = 20;
         let (mut found, mut scratch) = (BTreeSet::new(), Vec::new());
         for (agency, _) in &self.silos {
             let file = TableFile::plain(&data.train(agency));
             let mut reader = TextTable::open_columns(&file, &[column])?;
-            while let Some(row) = reader.next()?.filter(|_| found.len() < ENOUGH) {
+            while let Some(row) = reader.next()?.filter(|_| found.len() < MAX_EXAMPLES) {
                 let cell = row.cell(0).text(&mut scratch);
                 if !cell.is_empty() {
                     found.insert(String::from_utf8_lossy(cell).into_owned());
@@ -279,7 +281,7 @@ mod tests {
             let (data, tables) = tables(dir.path(), &job, rows);
             tables.check(&job, &data).map_err(|e| e.to_string())
         };
-        let yes = |positive: &str| LabelSpec::against_the_rest("y", positive);
+        let yes = |positive: &str| LabelSpec::one_versus_rest("y", positive);
         assert_eq!(check(yes("ja"), &["red", "blue"]), Ok(Vec::new()));
         let problem = "data: column \"y\": no row is \"jaa\"; there are \"ja\", \"nein\"";
         assert_eq!(check(yes("jaa"), &["red", "blue"]), Err(problem.to_owned()));

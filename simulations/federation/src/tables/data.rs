@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tributary_data::{Assets, Dataset, KeptTokenizers, Skipped};
+use tributary_data::{Assets, Dataset, Skipped, TokenizerCache};
 use tributary_job::spec::{DataSpec, PrivacyMode};
 
 use crate::error::SimulationError;
@@ -47,7 +47,7 @@ impl DataDir {
     }
 
     /// Sets the column that identifies each row's person.
-    pub fn of_persons(self, persons: Option<String>) -> Self {
+    pub fn with_person_column(self, persons: Option<String>) -> Self {
         Self { persons, ..self }
     }
 
@@ -57,7 +57,7 @@ impl DataDir {
     }
 
     /// Sets the root after the tables have been moved.
-    pub fn moved(self, root: PathBuf) -> Self {
+    pub fn with_root(self, root: PathBuf) -> Self {
         Self { root, ..self }
     }
 
@@ -98,7 +98,7 @@ impl DataDir {
     pub fn check(&self, agencies: &[String]) -> Result<(), SimulationError> {
         let mut tables = agencies.iter().map(|a| self.train(a)).chain([self.test()]);
         let absent = tables.find(|path| !path.is_file());
-        absent.map_or(Ok(()), |path| Err(missing(&path)))
+        absent.map_or(Ok(()), |path| Err(missing_table_error(&path)))
     }
 
     /// Reads the records that measure a backdoor; `None` where there are none.
@@ -123,15 +123,15 @@ impl DataDir {
     ///
     /// # Errors
     /// If the table cannot be read.
-    pub fn places(&self, agency: &str) -> Result<Option<Vec<f64>>, SimulationError> {
+    pub fn person_positions(&self, agency: &str) -> Result<Option<Vec<f64>>, SimulationError> {
         let Some(column) = &self.persons else { return Ok(None) };
         let file = TableFile::plain(&self.train(agency));
         let mut reader = TextTable::open_columns(&file, &[column.as_str()])?;
         let (mut places, mut scratch) = (Vec::new(), Vec::new());
         while let Some(row) = reader.next()? {
-            let (number, is_somebody) = (places.len().to_le_bytes(), row.identifies(0));
+            let (number, has_person) = (places.len().to_le_bytes(), row.is_valid_identifier(0));
             let text = row.cell(0).text(&mut scratch);
-            let parts: [&[u8]; 2] = if is_somebody { [text, b""] } else { [b"", &number] };
+            let parts: [&[u8]; 2] = if has_person { [text, b""] } else { [b"", &number] };
             let [a, b, c, d, ..] =
                 tributary_secagg::hash("tributary/simulations/person/v1", &parts).0;
             places.push(f64::from(u32::from_le_bytes([a, b, c, d])) / 4_294_967_296.0);
@@ -144,18 +144,18 @@ impl DataDir {
     /// # Errors
     /// If a table is missing or does not fit; the message may quote a cell.
     pub fn load(&self, agencies: &[String], spec: &DataSpec) -> Result<Tables, SimulationError> {
-        self.load_beside(None, agencies, spec)
+        self.load_with_test(None, agencies, spec)
     }
 
     /// Like [`DataDir::load`], but reuses the test table if it is already loaded.
-    pub fn load_beside(
+    pub fn load_with_test(
         &self,
         test: Option<Dataset>,
         agencies: &[String],
         spec: &DataSpec,
     ) -> Result<Tables, SimulationError> {
         self.check(agencies)?;
-        let (assets, _tokenizers) = (self.assets(), KeptTokenizers::begin());
+        let (assets, _tokenizers) = (self.assets(), TokenizerCache::enable());
         let silo = |name: &String| {
             let (data, skipped) = load_with_counts(&self.train(name), spec, &assets)?;
             Ok::<_, SimulationError>(((name.clone(), data), skipped))
@@ -202,11 +202,11 @@ fn load_with_counts(
     assets: &Assets,
 ) -> Result<(Dataset, Skipped), SimulationError> {
     let read = Dataset::load_csv_with_counts(path, spec, assets);
-    read.map_err(|e| TableFile::plain(path).refused(&e))
+    read.map_err(|e| TableFile::plain(path).explain_error(&e))
 }
 
 /// Returns the error for a missing table, which describes the expected folder layout.
-pub fn missing(path: &Path) -> SimulationError {
+pub fn missing_table_error(path: &Path) -> SimulationError {
     SimulationError::Data(format!(
         "{} is missing; the folder needs <agency>/train.csv for each agency and test.csv (for the flights: `cargo xtask \
          setup --data-only`)",

@@ -10,11 +10,11 @@ use crate::tables::data::DataDir;
 
 /// Hash of all tables.
 pub fn digest(data: &DataDir, agencies: &[String]) -> Result<String, SimulationError> {
-    digest_of(agencies.iter().map(|agency| data.train(agency)).chain([data.test()]))
+    digest_files(agencies.iter().map(|agency| data.train(agency)).chain([data.test()]))
 }
 
 /// Hash of these table files, in this order.
-pub fn digest_of(paths: impl IntoIterator<Item = PathBuf>) -> Result<String, SimulationError> {
+pub fn digest_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<String, SimulationError> {
     let mut digests = Vec::new();
     for path in paths {
         let bytes = contents(&path)?;

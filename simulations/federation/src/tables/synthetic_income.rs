@@ -45,7 +45,7 @@ impl SyntheticIncome {
     /// # Errors
     /// The field and what it must be.
     pub fn check(&self, agencies: &[String]) -> Result<(), String> {
-        let people = self.people.of(agencies.len());
+        let people = self.people.expand(agencies.len());
         let people = people.map_err(|e| format!("synthetic_income.people: {e}"))?;
         if people.iter().chain([&self.test_people]).any(|n| !(20..=1_000_000).contains(n)) {
             let text = "synthetic_income: people and test_people, each between 20 and 1,000,000";

@@ -8,7 +8,7 @@ use std::io::BufRead as _;
 
 use serde_json::{Map, Value};
 use tributary_data::DataError;
-use tributary_data::mapping::Mapped;
+use tributary_data::mapping::MappedTable;
 use tributary_data::source::survey::select_all;
 use tributary_data::source::{Cell, Defect, Number, Row, Table, column_key};
 
@@ -18,43 +18,45 @@ use crate::tables::own_tables::TableFile;
 /// A table that is read once, from the first row to the last.
 pub struct TextTable<'a> {
     file: &'a TableFile,
-    table: Mapped<'a>,
+    table: MappedTable<'a>,
     names: Vec<String>,
     /// Indices of the derived columns.
-    made: Vec<usize>,
+    derived: Vec<usize>,
     row: Row,
 }
 
 impl<'a> TextTable<'a> {
     /// Opens a file with all of its own and derived columns. A job's numeric columns are converted to plain numbers.
     pub fn open(file: &'a TableFile) -> Result<Self, SimulationError> {
-        let mut table = file.open().map_err(|e| file.refused(&e))?;
+        let mut table = file.open().map_err(|e| file.explain_error(&e))?;
         let names = match table.names() {
             Some(names) => names,
-            None => names_of_lines(file)?,
+            None => json_lines_columns(file)?,
         };
-        let mut names = select_all(table.as_mut(), names).map_err(|e| file.refused(&e))?;
-        let is_new = |name: &&str| names.iter().all(|own| file.made_for(own) != Some(*name));
-        let made: Vec<String> = file.made().filter(is_new).map(str::to_owned).collect();
-        names.extend(made);
-        Self::of(file, table, names)
+        let mut names = select_all(table.as_mut(), names).map_err(|e| file.explain_error(&e))?;
+        let is_new = |name: &&str| names.iter().all(|own| file.find_derived(own) != Some(*name));
+        let derived: Vec<String> =
+            file.derived_columns().filter(is_new).map(str::to_owned).collect();
+        names.extend(derived);
+        Self::from_table(file, table, names)
     }
 
     /// Opens a file, with these columns alone, or with none to count rows.
     pub fn open_columns(file: &'a TableFile, columns: &[&str]) -> Result<Self, SimulationError> {
-        let table = file.open().map_err(|e| file.refused(&e))?;
-        Self::of(file, table, columns.iter().map(|column| (*column).to_owned()).collect())
+        let table = file.open().map_err(|e| file.explain_error(&e))?;
+        Self::from_table(file, table, columns.iter().map(|column| (*column).to_owned()).collect())
     }
 
-    fn of(
+    fn from_table(
         file: &'a TableFile,
         table: Box<dyn Table>,
         names: Vec<String>,
     ) -> Result<Self, SimulationError> {
-        let mut table = file.meant(table);
-        table.select(&names).map_err(|e| file.refused(&e))?;
-        let made = (0..names.len()).filter(|at| file.made_for(&names[*at]).is_some()).collect();
-        Ok(Self { file, table, names, made, row: Row::default() })
+        let mut table = file.apply_mapping(table);
+        table.select(&names).map_err(|e| file.explain_error(&e))?;
+        let derived =
+            (0..names.len()).filter(|at| file.find_derived(&names[*at]).is_some()).collect();
+        Ok(Self { file, table, names, derived, row: Row::default() })
     }
 
     /// Its columns, in order.
@@ -63,7 +65,7 @@ impl<'a> TextTable<'a> {
     }
 
     /// Returns the index of a column.
-    pub fn place(&self, column: &str) -> Result<usize, SimulationError> {
+    pub fn column_index(&self, column: &str) -> Result<usize, SimulationError> {
         let alike = || self.names.iter().position(|n| column_key(n) == column_key(column));
         let found = self.names.iter().position(|name| name == column).or_else(alike);
         found.ok_or_else(|| {
@@ -71,22 +73,22 @@ impl<'a> TextTable<'a> {
             let selected =
                 self.file.open().and_then(|mut table| table.select(&[column.to_owned()]));
             let missing = || DataError::MissingColumn { column: column.to_owned(), nearest: None };
-            self.file.refused(&selected.err().unwrap_or_else(missing))
+            self.file.explain_error(&selected.err().unwrap_or_else(missing))
         })
     }
 
     /// The next row; `None` after the last one. One that cannot be read is an error.
     #[allow(clippy::should_implement_trait, reason = "a row borrows from the table")]
     pub fn next(&mut self) -> Result<Option<&Row>, SimulationError> {
-        if !self.table.next(&mut self.row).map_err(|e| self.file.refused(&e))? {
+        if !self.table.next(&mut self.row).map_err(|e| self.file.explain_error(&e))? {
             return Ok(None);
         }
         let line = self.row.line();
         let error = match self.row.defect() {
-            None => match self.made.iter().find(|at| self.row.cell(**at).is_bad()) {
+            None => match self.derived.iter().find(|at| self.row.cell(**at).is_invalid()) {
                 None => return Ok(Some(&self.row)),
                 // In the copy, the invalid cell would be read as missing.
-                Some(at) if self.row.is_no_date(*at) => {
+                Some(at) if self.row.is_invalid_date(*at) => {
                     DataError::Date { line, column: self.names[*at].clone() }
                 }
                 Some(at) => DataError::Number { line, column: self.names[*at].clone() },
@@ -94,14 +96,14 @@ impl<'a> TextTable<'a> {
             Some(Defect::Ragged { expected, found }) => DataError::Ragged { line, expected, found },
             Some(Defect::Malformed(problem)) => DataError::Unreadable { line, problem },
         };
-        Err(self.file.refused(&error))
+        Err(self.file.explain_error(&error))
     }
 }
 
 /// Returns the columns of a JSON lines file in order of first appearance. Malformed lines are reported later, when they
 /// are read.
-fn names_of_lines(file: &TableFile) -> Result<Vec<String>, SimulationError> {
-    let lines = file.bytes().map_err(|e| file.refused(&e))?.split(b'\n');
+fn json_lines_columns(file: &TableFile) -> Result<Vec<String>, SimulationError> {
+    let lines = file.bytes().map_err(|e| file.explain_error(&e))?.split(b'\n');
     let (mut names, mut known) = (Vec::new(), HashSet::new());
     for line in lines {
         let line = line.map_err(SimulationError::io(file.path()))?;
@@ -121,10 +123,10 @@ fn names_of_lines(file: &TableFile) -> Result<Vec<String>, SimulationError> {
 /// becomes its JSON text.
 pub fn cells(row: &Row) -> Vec<Vec<u8>> {
     let mut scratch = Vec::new();
-    let cell = |at: usize| match (row.meaning(at), row.cell(at)) {
+    let cell = |at: usize| match (row.number_override(at), row.cell(at)) {
         (Some(Number::Missing), _) => Vec::new(),
         (Some(Number::Finite(number)), _) => Cell::Real(number).text(&mut scratch).to_owned(),
-        (_, Cell::Text(_)) => row.whole_text(at).to_owned(),
+        (_, Cell::Text(_)) => row.untrimmed_text(at).to_owned(),
         (_, other) => row.list(at).unwrap_or(other.text(&mut scratch)).to_owned(),
     };
     (0..row.len()).map(cell).collect()
@@ -195,8 +197,11 @@ mod tests {
         std::fs::write(&path, "Größe,b\n1,2\n3,4\n").unwrap();
         let file = TableFile::plain(&path);
         let reader = TextTable::open(&file).unwrap();
-        assert_eq!((reader.place("b").unwrap(), reader.place("GRÖßE").unwrap()), (1, 0));
-        assert!(reader.place("c").unwrap_err().to_string().contains("no column \"c\""));
+        assert_eq!(
+            (reader.column_index("b").unwrap(), reader.column_index("GRÖßE").unwrap()),
+            (1, 0)
+        );
+        assert!(reader.column_index("c").unwrap_err().to_string().contains("no column \"c\""));
         let mut counted = TextTable::open_columns(&file, &[]).unwrap();
         let mut rows = 0;
         while counted.next().unwrap().is_some() {

@@ -2,7 +2,7 @@
 //! does not keep: identifiers, exposures, unscaled numbers, and which cells are empty.
 
 use tributary_data::DataError;
-use tributary_data::mapping::Mapped;
+use tributary_data::mapping::MappedTable;
 use tributary_data::source::{Cell, Number, Row, Table};
 use tributary_job::spec::DataSpec;
 
@@ -10,20 +10,20 @@ use tributary_job::spec::DataSpec;
 pub(super) const LABEL: &str = " label ";
 
 /// A label that every row gets.
-pub(super) const MADE_UP: &str = "1";
+pub(super) const PLACEHOLDER_LABEL: &str = "1";
 
 /// The data to retain for each row, besides the model's inputs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Extras<'a> {
     /// A column whose texts are kept.
     pub(super) id: Option<&'a str>,
-    /// Whether [`Seen::numbers`] is filled.
+    /// Whether [`TableObservations::numbers`] is filled.
     pub(super) numbers: bool,
 }
 
 /// The observations recorded while a table is read.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct TableObservations {
     /// Rows of the table.
     pub(super) rows: usize,
     /// The text of the identifier's column in each row.
@@ -53,8 +53,8 @@ pub(super) struct NumberRange {
 }
 
 /// A table with a placeholder label in every row.
-pub(super) struct Labelled<'a> {
-    table: Mapped<'a>,
+pub(super) struct LabelledTable<'a> {
+    table: MappedTable<'a>,
     exposure: Option<&'a str>,
     extras: Extras<'a>,
     reads_text: bool,
@@ -62,21 +62,22 @@ pub(super) struct Labelled<'a> {
     label: Option<usize>,
     /// Has the model's columns, then the exposure, then the identifier.
     row: Row,
-    seen: Seen,
+    seen: TableObservations,
 }
 
-impl<'a> Labelled<'a> {
+impl<'a> LabelledTable<'a> {
     pub(super) fn new(
-        table: Mapped<'a>,
+        table: MappedTable<'a>,
         spec: &DataSpec,
         exposure: Option<&'a str>,
         extras: Extras<'a>,
     ) -> Self {
-        let (reads_text, row, seen) = (spec.text.is_some(), Row::default(), Seen::default());
+        let (reads_text, row, seen) =
+            (spec.text.is_some(), Row::default(), TableObservations::default());
         Self { table, exposure, extras, reads_text, label: None, row, seen }
     }
 
-    pub(super) fn into_seen(self) -> Seen {
+    pub(super) fn into_observations(self) -> TableObservations {
         self.seen
     }
 
@@ -116,7 +117,7 @@ impl<'a> Labelled<'a> {
     }
 }
 
-impl Table for Labelled<'_> {
+impl Table for LabelledTable<'_> {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         self.label = columns.iter().position(|column| column == LABEL);
         let mut own: Vec<String> = columns.iter().filter(|name| *name != LABEL).cloned().collect();
@@ -137,7 +138,9 @@ impl Table for Labelled<'_> {
             if self.record() {
                 let own = (0..width).filter(|at| Some(*at) != self.label);
                 own.zip(0..).for_each(|(at, place)| row.copy(at, &self.row, place));
-                self.label.into_iter().for_each(|at| row.set_text(at, MADE_UP.as_bytes()));
+                self.label
+                    .into_iter()
+                    .for_each(|at| row.set_text(at, PLACEHOLDER_LABEL.as_bytes()));
                 return Ok(true);
             }
         }

@@ -17,8 +17,8 @@ use tributary_data::Assets;
 use tributary_job::LabelScale;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues};
 use tributary_model_files::description::ModelDescription;
-use tributary_model_files::export::{ExportError, read_described};
-use tributary_training::scoring::amounts::in_units;
+use tributary_model_files::export::{ExportError, read_with_description};
+use tributary_training::scoring::amounts::to_label_units;
 use tributary_training::scoring::evaluation::predict;
 
 use labelled::Extras;
@@ -72,21 +72,22 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     let check = format.check();
     check.map_err(|problem| SimulationError::Settings(problem.replacen("tables.", "--", 1)))?;
     if id.is_some() && is_array(out) {
-        let problem = "--id: an array cannot hold identifiers: write CSV, or keep the table's order";
+        let problem =
+            "--id: an array cannot hold identifiers: write CSV, or keep the table's order";
         return Err(SimulationError::Settings(problem.to_owned()));
     }
     let path = if path.is_dir() { path.join(MODEL) } else { path.clone() };
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
-    check_not_read(out, "--out", [table, &path])?;
+    check_not_input(out, "--out", [table, &path])?;
     if let Some(booster) = xgboost {
-        check_not_read(booster, "--xgboost", [table, &path])?;
+        check_not_input(booster, "--xgboost", [table, &path])?;
         if booster == out {
             return Err(SimulationError::Settings(
                 "--xgboost and --out name the same file".to_owned(),
             ));
         }
     }
-    let (model, parameters) = read_described(&path).map_err(|error| match error {
+    let (model, parameters) = read_with_description(&path).map_err(|error| match error {
         ExportError::Io { path, source } => SimulationError::Io { path, source },
         other => refuse(other.to_string()),
     })?;
@@ -94,7 +95,8 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
     if !inputs && model.data.learns_numbers() {
-        let problem = "predicts numbers and has no label: run its network in Python, with `tributary.load`";
+        let problem =
+            "predicts numbers and has no label: run its network in Python, with `tributary.load`";
         return Err(refuse(problem.to_owned()));
     }
     if !inputs && !model.personal.is_empty() && model.agency.is_none() {
@@ -103,15 +105,16 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
             "lacks {names}, which each agency keeps for itself: take an agency's whole model (`agency-node model export`)"
         )));
     }
-    let beside = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let of_run = beside.and_then(results_folder::assets);
-    let base = model.model.base_files().filter(|_| assets.is_none() && of_run.is_none());
-    let base = base.map(tributary_scenario_loader::pretrained::folder_of);
+    let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let run_assets = model_folder.and_then(results_folder::assets);
+    let base = model.model.base_files().filter(|_| assets.is_none() && run_assets.is_none());
+    let base = base.map(tributary_scenario_loader::pretrained::base_folder);
     let base = base.transpose().map_err(SimulationError::Settings)?;
-    let assets = assets.as_deref().or(of_run.as_deref()).or(base.as_deref()).or(beside);
+    let assets = assets.as_deref().or(run_assets.as_deref()).or(base.as_deref()).or(model_folder);
     let assets = Assets::new(assets.unwrap_or(Path::new(".")));
-    let spec = what_is_read(&model);
-    let formats = format.after(&format_of_run(beside.unwrap_or(Path::new(".")), table));
+    let spec = input_spec(&model);
+    let formats =
+        format.candidates_from_run(&format_of_run(model_folder.unwrap_or(Path::new(".")), table));
     let extras = Extras { id: id.as_deref(), numbers: xgboost.is_some() };
     let read = load_any((table.as_path(), extras), &formats, &spec, &assets);
     let Rows { data, seen } = read.map_err(with_options)?;
@@ -123,27 +126,27 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
     } else if *inputs {
         let mut values = Vec::new();
         data.features(&rows, norm, &mut values);
-        (names_of_inputs(&spec), values)
+        (input_names(&spec), values)
     } else {
         let sizes = (&model.model, &model.data);
         let mut trainer = trainers::make(trainer, sizes, &assets)?;
         let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
         // Convert numbers and counts from the training scale to the label's units.
-        if let Some(scale) = LabelScale::of(&model.data, norm) {
-            let answers = in_units(&scale, &values, Some(&seen.exposures));
+        if let Some(scale) = LabelScale::from_data(&model.data, norm) {
+            let answers = to_label_units(&scale, &values, Some(&seen.exposures));
             values = answers.into_iter().map(|value| value as f32).collect();
         }
         warnings.extend(warnings::about_exposure(&spec, &seen));
-        (names_of_answers(&model.data.label), values)
+        (output_names(&model.data.label), values)
     };
-    let values = with_gaps(values, names.len(), &seen.without_text);
+    let values = insert_nan_rows(values, names.len(), &seen.without_text);
     let ids = id.as_ref().map(|id| (id, &seen.ids[..]));
     write(out, ids, &names, &values).map_err(SimulationError::io(out))?;
     Ok(warnings)
 }
 
 /// Refuses to write to a file that is one of the inputs.
-fn check_not_read(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), SimulationError> {
+fn check_not_input(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), SimulationError> {
     let place = out.canonicalize().ok();
     if place.is_some() && read.iter().any(|path| path.canonicalize().ok() == place) {
         let problem = format!("is an input of this command: name another file in {option}");
@@ -153,7 +156,7 @@ fn check_not_read(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), Simu
 }
 
 /// Inserts rows of NaN, so that they have these ascending row numbers.
-fn with_gaps(values: Vec<f32>, width: usize, gaps: &[usize]) -> Vec<f32> {
+fn insert_nan_rows(values: Vec<f32>, width: usize, gaps: &[usize]) -> Vec<f32> {
     if gaps.is_empty() {
         return values;
     }
@@ -167,7 +170,7 @@ fn with_gaps(values: Vec<f32>, width: usize, gaps: &[usize]) -> Vec<f32> {
 }
 
 /// Returns the model's data specification without the features that it predicts.
-fn what_is_read(model: &ModelDescription) -> DataSpec {
+fn input_spec(model: &ModelDescription) -> DataSpec {
     let uses = model.data.used_by(&model.model).into_iter().filter(|part| !part.is_learned);
     let features = uses.map(|part| {
         let mut feature = part.feature.clone();
@@ -180,7 +183,7 @@ fn what_is_read(model: &ModelDescription) -> DataSpec {
 }
 
 /// A name for each input of a model.
-fn names_of_inputs(spec: &DataSpec) -> Vec<String> {
+fn input_names(spec: &DataSpec) -> Vec<String> {
     let mut names = Vec::new();
     for feature in &spec.features {
         match feature {
@@ -196,7 +199,7 @@ fn names_of_inputs(spec: &DataSpec) -> Vec<String> {
 }
 
 /// A name for each number of a prediction.
-fn names_of_answers(label: &LabelSpec) -> Vec<String> {
+fn output_names(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Classes(classes) => classes.clone(),
         LabelValues::Number { .. } | LabelValues::Count { .. } => vec!["prediction".to_owned()],

@@ -9,12 +9,12 @@ use tributary_federation::tables::own_tables::{NumberColumns, TableFormat};
 use tributary_job::spec::{DataSpec, LabelSpec};
 use tributary_results::summary::{self, Summary};
 
-use super::labelled::{Extras, LABEL, Labelled, MADE_UP, Seen};
+use super::labelled::{Extras, LABEL, LabelledTable, PLACEHOLDER_LABEL, TableObservations};
 
 /// The parsed dataset, with the observations made while reading it.
 pub(super) struct Rows {
     pub(super) data: Dataset,
-    pub(super) seen: Seen,
+    pub(super) seen: TableObservations,
 }
 
 /// Returns the table format of the run in `folder`. Tables in its `data` folder were written by the run, and have the
@@ -54,26 +54,26 @@ fn load(
     spec: &DataSpec,
     assets: &Assets,
 ) -> Result<Rows, SimulationError> {
-    let file = format.file(path, &NumberColumns::of(spec))?.with_blank_rows();
+    let file = format.file(path, &NumberColumns::from_spec(spec))?.with_blank_rows();
     let exposure = spec.label.exposure.as_deref();
     let spec = DataSpec {
-        label: LabelSpec::binary(LABEL, MADE_UP, "0"),
+        label: LabelSpec::binary(LABEL, PLACEHOLDER_LABEL, "0"),
         person_column: None,
         max_records_per_person: None,
         groups: Vec::new(),
         ..spec.clone()
     };
-    let told = |error: DataError| file.refused(&error);
-    let table = file.meant(file.open().map_err(told)?);
+    let explain = |error: DataError| file.explain_error(&error);
+    let table = file.apply_mapping(file.open().map_err(explain)?);
     let names = table.names();
     let is_there = |column: &&str| {
         let has =
             |names: &Vec<String>| names.iter().any(|name| column_key(name) == column_key(column));
         names.as_ref().is_none_or(has)
     };
-    let mut table = Labelled::new(table, &spec, exposure.filter(is_there), extras);
-    let data = Dataset::read_table(&mut table, &spec, assets).map_err(told)?;
-    let seen = table.into_seen();
+    let mut table = LabelledTable::new(table, &spec, exposure.filter(is_there), extras);
+    let data = Dataset::read_table(&mut table, &spec, assets).map_err(explain)?;
+    let seen = table.into_observations();
     let lost = seen.rows.saturating_sub(data.len() + seen.without_text.len());
     if lost > 0 {
         let problem =

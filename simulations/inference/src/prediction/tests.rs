@@ -233,9 +233,10 @@ fn each_line_may_say_whom_it_is_about() {
         .map(|(id, line)| format!("{id},{line}\n"))
         .collect();
     assert_eq!(std::fs::read_to_string(dir.path().join("b.csv")).unwrap(), expected);
-    for (out, id, expected) in
-        [("c.npy", "who", "an array cannot hold identifiers"), ("c.csv", "name", "no column \"name\"")]
-    {
+    for (out, id, expected) in [
+        ("c.npy", "who", "an array cannot hold identifiers"),
+        ("c.csv", "name", "no column \"name\""),
+    ] {
         let error = run(&options(out, id), TrainerKind::Reference).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
         assert!(!dir.path().join(out).exists());
@@ -284,7 +285,7 @@ fn answers(model: &ModelDescription, name: &str, table: &str) -> (Vec<f32>, Vec<
 }
 
 /// A model of the one column `age`.
-fn of_age(label: LabelSpec) -> ModelDescription {
+fn age_model(label: LabelSpec) -> ModelDescription {
     let data = DataSpec::new(label, described().data.features[..1].to_vec());
     let normalisation = Normalisation::identity(data.numeric_count());
     ModelDescription {
@@ -297,7 +298,7 @@ fn of_age(label: LabelSpec) -> ModelDescription {
 
 #[test]
 fn empty_rows_are_predicted_in_their_place() {
-    let model = of_age(LabelSpec::binary("ill", "1", "0"));
+    let model = age_model(LabelSpec::binary("ill", "1", "0"));
     let (expected, _) = answers(&model, "a.csv", "n,age\n1,\n2,25\n3,\n4,85\n5,\n");
     assert!(expected.len() == 5 && expected[0] != expected[1] && expected[1] != expected[3]);
     for (name, table) in [
@@ -338,7 +339,8 @@ fn absent_distant_and_unknown_inputs_are_named() {
 
 #[test]
 fn every_row_gets_a_count_whatever_its_exposure() {
-    let model = of_age(LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("n", 1e6) });
+    let model =
+        age_model(LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("n", 1e6) });
     let (found, warnings) = answers(&model, "a.csv", "age,DAYS\n30,1\n30,0.5\n30,\n30,0\n");
     assert!(found[0] > 0.0 && (found[1] / found[0] - 0.5).abs() < 1e-6, "{found:?}");
     assert_eq!(found[2..], [found[0], 0.0]);
@@ -354,7 +356,7 @@ fn every_row_gets_a_count_whatever_its_exposure() {
 
 #[test]
 fn rows_without_a_prediction_keep_their_place() {
-    let found = with_gaps(vec![1.0, 2.0, 3.0, 4.0], 2, &[0, 2, 4]);
+    let found = insert_nan_rows(vec![1.0, 2.0, 3.0, 4.0], 2, &[0, 2, 4]);
     assert_eq!(format!("{found:?}"), "[NaN, NaN, 1.0, 2.0, NaN, NaN, 3.0, 4.0, NaN, NaN]");
 }
 

@@ -1,16 +1,20 @@
 //! Warnings about inputs that make predictions unreliable: absent columns, numbers out of range and unknown categories.
 
 use tributary_data::Dataset;
-use tributary_data::dataset::ListUse;
+use tributary_data::dataset::CategoryCoverage;
 use tributary_job::spec::{DataSpec, FeatureSpec};
 
-use super::labelled::{NumberRange, Seen};
+use super::labelled::{NumberRange, TableObservations};
 
 /// From this share on, numbers outside a column's bounds are reported. A few new rows always exceed the old extremes.
 const NOTABLE_SHARE_OUTSIDE: f64 = 0.01;
 
 /// Warnings about the model's columns, a line each.
-pub(super) fn about_inputs(spec: &DataSpec, data: &Dataset, seen: &Seen) -> Vec<String> {
+pub(super) fn about_inputs(
+    spec: &DataSpec,
+    data: &Dataset,
+    seen: &TableObservations,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some((rows, line)) = seen.empty {
         warnings.push(format!(
@@ -27,7 +31,7 @@ pub(super) fn about_inputs(spec: &DataSpec, data: &Dataset, seen: &Seen) -> Vec<
     if data.is_empty() {
         return warnings;
     }
-    let (mut ranges, mut lists) = (seen.ranges.iter(), data.lists().iter());
+    let (mut ranges, mut lists) = (seen.ranges.iter(), data.category_coverage().iter());
     for (feature, outside) in spec.features.iter().zip(data.clamped()) {
         let columns: Vec<_> = feature.columns().zip(ranges.by_ref()).collect();
         match feature {
@@ -57,7 +61,7 @@ pub(super) fn about_inputs(spec: &DataSpec, data: &Dataset, seen: &Seen) -> Vec<
 }
 
 /// A warning if the model counts per exposure and rows have none.
-pub(super) fn about_exposure(spec: &DataSpec, seen: &Seen) -> Option<String> {
+pub(super) fn about_exposure(spec: &DataSpec, seen: &TableObservations) -> Option<String> {
     let column = spec.label.exposure.as_ref().filter(|_| seen.given_exposures < seen.rows)?;
     let problem = match seen.given_exposures {
         0 => format!("the table has no column {column:?}, or no value in it"),
@@ -70,7 +74,10 @@ fn absent(column: &str) -> String {
     format!("column {column:?} is absent or empty in every row: the model reads it as missing")
 }
 
-fn about_category(column: &str, ListUse { listed, unlisted }: ListUse) -> Option<String> {
+fn about_category(
+    column: &str,
+    CategoryCoverage { listed, unlisted }: CategoryCoverage,
+) -> Option<String> {
     match (listed, unlisted) {
         (0, 0) => Some(absent(column)),
         (0, _) => Some(format!("the model knows none of the values in {column:?}")),

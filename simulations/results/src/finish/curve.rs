@@ -14,13 +14,13 @@ const FEW_POINTS: [u32; 2] = [4, 10];
 
 /// The evaluation schedule of a learning curve.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Points {
+pub(super) struct CurveSchedule {
     /// The reduced number of points, if evaluation is slow.
     few: Option<u32>,
 }
 
-impl Points {
-    pub(super) fn of(model: &ModelSpec) -> Self {
+impl CurveSchedule {
+    pub(super) fn for_model(model: &ModelSpec) -> Self {
         let [writing, labels] = FEW_POINTS;
         let few = match model {
             _ if model.tunes_language_model() => Some(writing),
@@ -33,16 +33,16 @@ impl Points {
     }
 
     /// Returns whether the state after `completed` rounds is a point of the curve.
-    pub(super) fn has(self, plan: &Plan, completed: u32) -> bool {
+    pub(super) fn includes(self, plan: &Plan, completed: u32) -> bool {
         let kind = |round| plan.operation(round).map(|planned| planned.operation);
         let is_new = match completed.checked_sub(1) {
             // Personalised tensors are available only for the final state.
             _ if plan.personal.is_some() => false,
             // Where nothing comes before training the first state can be measured.
-            None => kind(0).is_some_and(|kind| kind.trains()),
+            None => kind(0).is_some_and(|kind| kind.is_training()),
             // Evaluation rounds do not change the model.
             Some(before) => {
-                !kind(before).is_some_and(|kind| kind.measures() || kind.compares_groups())
+                !kind(before).is_some_and(|kind| kind.is_evaluation() || kind.compares_groups())
             }
         };
         let (trained, training) = (plan.schedule.trained_in(completed), plan.schedule.training);

@@ -12,24 +12,30 @@ use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_training::Evaluation;
 
-use super::curve::Points;
+use super::curve::CurveSchedule;
 use super::tester::Tester;
-use super::{Finish, accuracy, auc, defined, explained};
+use super::{FinishTask, accuracy, auc, explained, require_defined};
 use crate::summary::CurvePoint;
 
 /// Evaluates states as they are replayed.
-pub(super) struct Meter<'a> {
+pub(super) struct ReplayEvaluator<'a> {
     pub(super) tester: Tester,
     pub(super) curve: Vec<CurvePoint>,
     test: &'a Dataset,
     data: &'a DataSpec,
-    points: Points,
+    points: CurveSchedule,
 }
 
-impl<'a> Meter<'a> {
+impl<'a> ReplayEvaluator<'a> {
     /// Creates an evaluator. `tester` must not have cached results for any table but `test`.
     pub(super) fn new(tester: Tester, job: &'a JobSpec, test: &'a Dataset) -> Self {
-        Self { tester, curve: Vec::new(), test, data: &job.data, points: Points::of(&job.model) }
+        Self {
+            tester,
+            curve: Vec::new(),
+            test,
+            data: &job.data,
+            points: CurveSchedule::for_model(&job.model),
+        }
     }
 
     /// Evaluates the state if it is a point of the curve. `done` receives the number of evaluated records.
@@ -39,9 +45,9 @@ impl<'a> Meter<'a> {
         state: &ModelState,
         done: &mut dyn FnMut(usize),
     ) -> Result<(), SimulationError> {
-        if self.points.has(plan, state.completed) {
+        if self.points.includes(plan, state.completed) {
             let measured = self.measure(state, done)?;
-            self.note(state.completed, &measured)?;
+            self.add_curve_point(state.completed, &measured)?;
         }
         Ok(())
     }
@@ -58,7 +64,11 @@ impl<'a> Meter<'a> {
     }
 
     /// Appends a point to the learning curve.
-    fn note(&mut self, round: u32, measured: &Evaluation) -> Result<(), SimulationError> {
+    fn add_curve_point(
+        &mut self,
+        round: u32,
+        measured: &Evaluation,
+    ) -> Result<(), SimulationError> {
         self.curve.push(CurvePoint {
             round,
             test_auc: auc(self.data, measured)?,
@@ -67,7 +77,7 @@ impl<'a> Meter<'a> {
                 true => Some(explained(measured)?),
                 false => None,
             },
-            test_log_loss: defined("loss", measured.log_loss)?,
+            test_log_loss: require_defined("loss", measured.log_loss)?,
         });
         Ok(())
     }
@@ -79,32 +89,32 @@ impl<'a> Meter<'a> {
         replayed: &Replay,
     ) -> Result<Evaluation, SimulationError> {
         let mut each = Vec::new();
-        for parameters in personal::models(run, replayed)?.into_values() {
+        for parameters in personal::load_models(run, replayed)?.into_values() {
             each.push(
                 self.measure(&ModelState { parameters, ..replayed.state.clone() }, &mut |_| {})?,
             );
         }
         let records = self.test.len();
-        let mean = Evaluation { records, ..personal::together(&each) };
-        self.note(replayed.state.completed, &mean)?;
+        let mean = Evaluation { records, ..personal::average_evaluations(&each) };
+        self.add_curve_point(replayed.state.completed, &mean)?;
         Ok(mean)
     }
 
     /// Returns the fraction of triggered records that are predicted as the backdoor's target, averaged over
     /// personalised models if there are any.
-    pub(super) fn backdoor(
+    pub(super) fn backdoor_success(
         &mut self,
         run: &RunDir,
         replayed: &Replay,
         triggered: &Dataset,
     ) -> Result<f64, SimulationError> {
-        let models = released(run, replayed)?;
+        let models = released_parameters(run, replayed)?;
         let count = models.len() as f64;
         let right = models.into_iter().map(|parameters| {
             let model = (&parameters[..], &replayed.state.normalisation);
             let measured =
                 trainers::with_all_cores(|| self.tester.measure_on(triggered, model, &mut |_| {}));
-            defined("accuracy", measured?.accuracy)
+            require_defined("accuracy", measured?.accuracy)
         });
         Ok(right.sum::<Result<f64, _>>()? / count)
     }
@@ -128,19 +138,20 @@ impl<'a> Meter<'a> {
     /// Measures the feature effects of the released model, or their average over personalised models.
     pub(super) fn effects(
         &mut self,
-        task: &Finish<'_>,
+        task: &FinishTask<'_>,
         replayed: &Replay,
     ) -> Result<Option<Effects>, SimulationError> {
-        let (models, norm) = (released(task.run, replayed)?, &replayed.state.normalisation);
+        let (models, norm) =
+            (released_parameters(task.run, replayed)?, &replayed.state.normalisation);
         let (trainer, model) = (self.tester.trainer.as_mut(), &replayed.job.spec().model);
         Ok(effects::measure(trainer, (model, self.data), &models, self.test, norm)?)
     }
 }
 
 /// The parameters of the released model, or of each agency's, where it has its own.
-fn released(run: &RunDir, replayed: &Replay) -> Result<Vec<Vec<f32>>, SimulationError> {
+fn released_parameters(run: &RunDir, replayed: &Replay) -> Result<Vec<Vec<f32>>, SimulationError> {
     Ok(match &replayed.job.plan().personal {
-        Some(_) => personal::models(run, replayed)?.into_values().collect(),
+        Some(_) => personal::load_models(run, replayed)?.into_values().collect(),
         None => vec![replayed.state.released().to_vec()],
     })
 }

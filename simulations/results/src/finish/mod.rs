@@ -2,7 +2,7 @@
 //!
 //! Real and simulated runs are treated alike.
 
-mod ahead;
+mod background;
 mod curve;
 mod meter;
 mod remarks;
@@ -18,7 +18,7 @@ use std::time::Instant;
 
 use tributary_analysis::baselines::{self, Baselines};
 use tributary_evidence::replay::{Replay, StateHashes, replay_with};
-use tributary_federation::error::{SimulationError, json, make_folder, write_file};
+use tributary_federation::error::{SimulationError, make_folder, to_json_bytes, write_file};
 use tributary_federation::evidence::{RECORD, RunDir};
 use tributary_federation::tables::data::{DataDir, Tables};
 use tributary_federation::trainers::TrainerKind;
@@ -33,11 +33,11 @@ use tributary_training::Evaluation;
 
 use crate::summary::{self, Summary};
 use crate::{card, report, statement};
-use meter::Meter;
+use meter::ReplayEvaluator;
 use summarise::summarise;
 use tester::Tester;
 
-pub use ahead::Ahead;
+pub use background::BackgroundEvaluator;
 pub use submitted::as_submitted;
 
 /// Name of the released model in a results folder.
@@ -49,7 +49,7 @@ pub const FILES: [&str; 7] =
 
 /// The inputs for producing a run's results.
 #[derive(Debug)]
-pub struct Finish<'a> {
+pub struct FinishTask<'a> {
     /// The evidence.
     pub run: &'a RunDir,
     /// The job that the evidence must belong to.
@@ -69,7 +69,7 @@ pub struct Finish<'a> {
     pub round_millis: Option<Vec<f64>>,
     /// Whether to train the pooled and single-agency baselines without privacy. With many records this takes longer
     /// than the federation.
-    pub compares: bool,
+    pub with_baselines: bool,
     /// Whether boosted trees are trained in a federation of their own, too.
     pub with_trees: bool,
     /// The scenario that was run; absent for a run of real processes.
@@ -97,7 +97,7 @@ pub fn read_timings(path: &Path) -> Result<BTreeMap<String, f64>, SimulationErro
 /// # Errors
 /// [`SimulationError::Evidence`] if the evidence does not hold; else what is missing or failed.
 pub fn finish(
-    task: &Finish<'_>,
+    task: &FinishTask<'_>,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
     finish_with(task, None, StateHashes::Every, progress)
@@ -107,33 +107,36 @@ pub fn finish(
 ///
 /// # Errors
 /// As [`finish`].
-pub fn finish_after(
-    task: &Finish<'_>,
-    ahead: Option<Ahead>,
+pub fn finish_simulated(
+    task: &FinishTask<'_>,
+    background: Option<BackgroundEvaluator>,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
-    finish_with(task, ahead, StateHashes::Last, progress)
+    finish_with(task, background, StateHashes::Last, progress)
 }
 
 fn finish_with(
-    task: &Finish<'_>,
-    ahead: Option<Ahead>,
+    task: &FinishTask<'_>,
+    background: Option<BackgroundEvaluator>,
     hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
     let started = Instant::now();
     make_folder(task.out)?;
-    let (test, tester) = ahead.and_then(|ahead| ahead.end(progress)).unzip();
+    let (test, tester) = background.and_then(|background| background.end(progress)).unzip();
     progress("loading the tables");
     task.data.check(&task.job.agencies)?;
     // Nothing else reads the agencies' records.
-    let agencies = if task.compares || task.with_trees { &task.job.agencies[..] } else { &[] };
-    let tables = task.data.load_beside(test, agencies, &task.job.data)?;
+    let agencies =
+        if task.with_baselines || task.with_trees { &task.job.agencies[..] } else { &[] };
+    let tables = task.data.load_with_test(test, agencies, &task.job.data)?;
     let (summary, trees) = std::thread::scope(|scope| {
         // Verifying the job log uses only one core, so train the trees meanwhile.
         let trees = task.with_trees.then(|| scope.spawn(|| tree_comparison::train(task, &tables)));
-        let summary = conclude(task, (&tables, tester.flatten()), hashes, progress);
-        let stopped = |_| Err(SimulationError::Trainer("training the boosted trees stopped unexpectedly".into()));
+        let summary = compute_results(task, (&tables, tester.flatten()), hashes, progress);
+        let stopped = |_| {
+            Err(SimulationError::Trainer("training the boosted trees stopped unexpectedly".into()))
+        };
         (summary, trees.map(|trees| trees.join().unwrap_or_else(stopped)))
     });
     let mut summary = summary?;
@@ -146,9 +149,9 @@ fn finish_with(
     Ok(summary)
 }
 
-/// Produces all results except the summary file, the report and [`Finish::with_trees`].
-fn conclude(
-    task: &Finish<'_>,
+/// Produces all results except the summary file, the report and [`FinishTask::with_trees`].
+fn compute_results(
+    task: &FinishTask<'_>,
     (tables, tester): (&Tables, Option<Tester>),
     hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
@@ -156,7 +159,8 @@ fn conclude(
     let what = "verifying the job log and replaying every round";
     progress(what);
     let tester = tester.map_or_else(|| Tester::new(task.trainer, task.job, &tables.assets), Ok)?;
-    let (mut meter, records) = (Meter::new(tester, task.job, &tables.test), tables.test.len());
+    let (mut meter, records) =
+        (ReplayEvaluator::new(tester, task.job, &tables.test), tables.test.len());
     let replayed = replay_with(task.run, hashes, |plan, state| {
         let round = format!("{what}: {} of {}", state.completed, plan.rounds);
         progress(&round);
@@ -178,8 +182,9 @@ fn conclude(
     };
     let calibration = meter.calibration(&replayed, &last)?;
     let triggered = task.data.load_triggered(&task.job.data)?;
-    let backdoor_success =
-        triggered.map(|triggered| meter.backdoor(task.run, &replayed, &triggered)).transpose()?;
+    let backdoor_success = triggered
+        .map(|triggered| meter.backdoor_success(task.run, &replayed, &triggered))
+        .transpose()?;
     let canaries = match task.scenario.and_then(|scenario| scenario.canaries.as_ref()) {
         Some(canaries) => {
             progress("measuring the exposure of the canaries");
@@ -191,8 +196,8 @@ fn conclude(
     };
     progress("measuring feature importance");
     let effects = meter.effects(task, &replayed)?;
-    let baselines = match task.compares {
-        true => compare(task, tables, progress)?,
+    let baselines = match task.with_baselines {
+        true => train_baselines(task, tables, progress)?,
         false => Baselines::default(),
     };
     progress("writing the results");
@@ -203,27 +208,30 @@ fn conclude(
     let card = card::build(&replayed)?;
     card.write(&task.out.join(MODEL)).map_err(|e| SimulationError::results(task.out, e))?;
     write_statement(task.out, &replayed)?;
-    copy_record(&task.run.record(), &task.out.join(RECORD))?;
+    copy_job_log(&task.run.record(), &task.out.join(RECORD))?;
     Ok(summary)
 }
 
 /// Trains the baselines and reports their progress.
-fn compare(
-    task: &Finish<'_>,
+fn train_baselines(
+    task: &FinishTask<'_>,
     tables: &Tables,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Baselines, SimulationError> {
-    let (said, heard) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let what = "training the baselines without privacy";
     progress(what);
     std::thread::scope(|scope| {
         let compared = scope.spawn(move || {
             // The receiver outlives this thread, so sending cannot fail.
-            let done = |done: usize, of: usize| _ = said.send((done, of));
+            let done = |done: usize, total: usize| _ = sender.send((done, total));
             baselines::run(task.job, tables, task.trainer, &done)
         });
-        heard.iter().for_each(|(done, of)| progress(&format!("{what}: {done} of {of} models")));
-        let stopped = |_| Err(SimulationError::Trainer("training the baselines stopped unexpectedly".into()));
+        receiver
+            .iter()
+            .for_each(|(done, total)| progress(&format!("{what}: {done} of {total} models")));
+        let stopped =
+            |_| Err(SimulationError::Trainer("training the baselines stopped unexpectedly".into()));
         compared.join().unwrap_or_else(stopped)
     })
 }
@@ -231,15 +239,15 @@ fn compare(
 /// The AUC that a binary model must have; other models have none.
 fn auc(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, SimulationError> {
     let is_binary = matches!(data.label.values, LabelValues::Binary { .. });
-    if is_binary { defined("AUC", measured.auc).map(Some) } else { Ok(None) }
+    if is_binary { require_defined("AUC", measured.auc).map(Some) } else { Ok(None) }
 }
 
 /// Returns the accuracy, which must be defined unless the model predicts numbers.
 fn accuracy(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, SimulationError> {
-    if data.answers_are_numbers() {
+    if data.has_numeric_predictions() {
         Ok(None)
     } else {
-        defined("accuracy", measured.accuracy).map(Some)
+        require_defined("accuracy", measured.accuracy).map(Some)
     }
 }
 
@@ -253,7 +261,7 @@ fn explained(measured: &Evaluation) -> Result<f64, SimulationError> {
     })
 }
 
-fn defined(what: &str, value: Option<f64>) -> Result<f64, SimulationError> {
+fn require_defined(what: &str, value: Option<f64>) -> Result<f64, SimulationError> {
     value.filter(|v| v.is_finite()).ok_or_else(|| {
         SimulationError::Data(format!(
             "the {what} on test.csv is not defined: the table needs records (of both classes), \
@@ -287,10 +295,10 @@ fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), Simulation
 fn write_statement(out: &Path, replayed: &Replay) -> Result<(), SimulationError> {
     let statement = statement::build(replayed)?.with_estimates();
     let statement = statement.map_err(|e| SimulationError::evidence("privacy statement", e))?;
-    write_file(&out.join(statement::FILE), &json(&statement)?)
+    write_file(&out.join(statement::FILE), &to_json_bytes(&statement)?)
 }
 
-fn copy_record(from: &Path, to: &Path) -> Result<(), SimulationError> {
+fn copy_job_log(from: &Path, to: &Path) -> Result<(), SimulationError> {
     let same = from.canonicalize().ok().zip(to.canonicalize().ok()).is_some_and(|(a, b)| a == b);
     if same {
         return Ok(());

@@ -8,7 +8,7 @@ use tributary_job::{Job, JobSpec};
 use tributary_model_files::card::calibration;
 
 use crate::summary::Summary;
-use crate::summary::trend::{Ending, Gain};
+use crate::summary::trend::{Convergence, Gain};
 
 /// All remarks on a run with this summary, warnings about calibration first. `defaults` is from [`default_training`].
 pub(super) fn remarks(
@@ -22,7 +22,7 @@ pub(super) fn remarks(
     if let Some((last, advice)) = remarks.last_mut().zip(advice) {
         *last += &format!(". {advice}");
     }
-    remarks.extend(replayed.job.remark_on_delta());
+    remarks.extend(replayed.job.delta_warning());
     remarks.extend(replayed.remarks.iter().cloned());
     remarks.extend(still_learning(spec, summary, defaults));
     remarks
@@ -41,7 +41,7 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     // It has to be below the rounds, which are unknown until the job is settled.
     file.get_mut("training").and_then(Value::as_table_mut)?.remove("calibration_rounds");
     let mut spec = JobSpec::from_toml(&file.to_string()).ok()?;
-    spec.settle(&[job.declared_records()]);
+    spec.resolve_defaults(&[job.declared_records()]);
     Some(spec.training)
 }
 
@@ -79,11 +79,11 @@ fn still_learning(
     summary: &Summary,
     defaults: Option<&TrainingSpec>,
 ) -> Option<String> {
-    let Ending::StillLearning(gain) = summary.ending() else { return None };
+    let Convergence::StillLearning(gain) = summary.convergence() else { return None };
     let better = match gain {
         Gain::Loss(part) => format!("loss on the held-out records fell by {:.1} %", part * 100.0),
         Gain::Quality(gain) => {
-            format!("{} on the held-out records rose by {gain:.3}", summary.measure())
+            format!("{} on the held-out records rose by {gain:.3}", summary.metric_name())
         }
     };
     let epsilon = match (spec.privacy.mode.is_private(), spec.privacy.epsilon) {

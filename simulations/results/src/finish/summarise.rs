@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
 
-use tributary_analysis::baselines::{Baselines, Compared, Trained};
+use tributary_analysis::baselines::{BaselineResult, Baselines, RankedBaselines};
 use tributary_evidence::charges::{Charges, epsilon_by_round};
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
@@ -16,17 +16,17 @@ use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::{Evaluation, trainers};
 
 use super::remarks::{default_training, is_at_least, remarks};
-use super::{Finish, accuracy, auc, defined, explained, tree_comparison};
+use super::{FinishTask, accuracy, auc, explained, require_defined, tree_comparison};
 use crate::statement;
 use crate::summary::{
-    AgainstAdversary, Amounts, CurvePoint, Losses, Models, RecordHead, Released, RoundMillis,
-    Summary,
+    AgainstAdversary, Amounts, CurvePoint, Losses, Models, RecordHead, ReleasedModelChoice,
+    RoundMillis, Summary,
 };
 
 /// Builds the summary of a verified run. The caller adds the `finish` and `total` timings, the backdoor success rate
 /// and the feature effects.
 pub(super) fn summarise(
-    task: &Finish<'_>,
+    task: &FinishTask<'_>,
     replayed: &Replay,
     curve: &[CurvePoint],
     (last, calibration): (&Evaluation, Option<Calibration>),
@@ -36,20 +36,23 @@ pub(super) fn summarise(
     let (spec, plan) = (job.spec(), job.plan());
     let refuse = |e: tributary_dp::DpError| SimulationError::evidence("privacy", e);
     let statement = statement::build(replayed)?;
-    let charges = Charges::of(record, plan);
+    let charges = Charges::from_log(record, plan);
     let claims = statement.claims.as_ref();
     let against = claims.map(|c| &c.adversaries[..]).unwrap_or_default();
     let entries = || record.rounds.iter().map(|r| &r.entry);
     let data = &spec.data;
-    let best = |all: &Compared| all.first().and_then(|best| best.measured.first()).copied();
+    let best =
+        |all: &RankedBaselines| all.first().and_then(|best| best.evaluations.first()).copied();
     let silos = baselines.silos.iter();
     let silos: Vec<_> = silos.filter_map(|(name, all)| Some((name.clone(), best(all)?))).collect();
     let pooled = best(&baselines.pooled);
-    let others = (pooled, &silos[..]);
-    let (pooled_test_auc, silo_test_auc) = of_others(others, |e| auc(data, e))?;
-    let (pooled_test_accuracy, silo_test_accuracy) = of_others(others, |e| accuracy(data, e))?;
+    let best_baselines = (pooled, &silos[..]);
+    let (pooled_test_auc, silo_test_auc) = metric_for_baselines(best_baselines, |e| auc(data, e))?;
+    let (pooled_test_accuracy, silo_test_accuracy) =
+        metric_for_baselines(best_baselines, |e| accuracy(data, e))?;
     let finite_loss = |e: &Evaluation| Ok(e.log_loss.filter(|loss| loss.is_finite()));
-    let (pooled_test_log_loss, silo_test_log_loss) = of_others(others, finite_loss)?;
+    let (pooled_test_log_loss, silo_test_log_loss) =
+        metric_for_baselines(best_baselines, finite_loss)?;
     let alone = baselines.silos.iter();
     let alone = alone.filter_map(|(name, all)| Some((name.clone(), models(all)?)));
     let millis = entries().map(|r| r.millis as f64).collect();
@@ -68,7 +71,7 @@ pub(super) fn summarise(
         rounds: record.rounds.len() as u32,
         training_rounds: training_rounds(replayed).count() as u32,
         default_training: defaults.as_ref().is_some_and(|usual| is_at_least(&spec.training, usual)),
-        attempts: charges.all(),
+        attempts: charges.total(),
         survivors: entries().map(|r| r.survivors.clone()).collect(),
         dropped: record.dropouts(),
         min_survivors: plan.thresholds.u_min,
@@ -76,13 +79,13 @@ pub(super) fn summarise(
         times_to_event: spec.data.label.duration.is_some(),
         test_auc: auc(data, last)?,
         test_accuracy: accuracy(data, last)?,
-        test_log_loss: defined("log-loss", last.log_loss)?,
+        test_log_loss: require_defined("log-loss", last.log_loss)?,
         test_records: last.records as u64,
         learning_curve: curve.to_vec(),
         held_out: quality(replayed),
-        evaluations: replayed.points(),
+        evaluations: replayed.evaluation_points(),
         released: released(replayed),
-        fairness: Fairness::of(job, &replayed.state),
+        fairness: Fairness::from_state(job, &replayed.state),
         effects: None,
         pooled_test_auc,
         silo_test_auc,
@@ -96,9 +99,15 @@ pub(super) fn summarise(
         backdoor_success: None,
         canaries: Vec::new(),
         // Bits are nats divided by ln 2.
-        bits_per_token: data.is_language_model().then(|| losses(last, others, LN_2)).transpose()?,
-        squared_error: data.learns_numbers().then(|| losses(last, others, 1.0)).transpose()?,
-        amounts: data.label.is_number().then(|| amounts(data, last, others)).transpose()?,
+        bits_per_token: data
+            .is_language_model()
+            .then(|| losses(last, best_baselines, LN_2))
+            .transpose()?,
+        squared_error: data
+            .learns_numbers()
+            .then(|| losses(last, best_baselines, 1.0))
+            .transpose()?,
+        amounts: data.label.is_number().then(|| amounts(data, last, best_baselines)).transpose()?,
         mode: spec.privacy.mode.name().into(),
         epsilon: claims.map(|c| c.epsilon),
         delta: spec.privacy.delta,
@@ -118,13 +127,13 @@ pub(super) fn summarise(
         noise_multiplier: plan.main().release().map(|release| release.parameters.noise_multiplier),
         sampling_rate: spec.privacy.sampling_rate,
         clip_norm: spec.privacy.clip_norm,
-        parameters: plan.whole().total() as u64,
+        parameters: plan.full_layout().total() as u64,
         personal: plan.personal_names(),
-        tables: task.scenario.and_then(Scenario::tables),
-        scenario: task.scenario.map(Scenario::in_words).unwrap_or_default(),
+        tables: task.scenario.and_then(Scenario::table_format),
+        scenario: task.scenario.map(Scenario::describe).unwrap_or_default(),
         bytes_up_per_parameter: bytes_up_per_parameter(replayed),
-        round_millis: RoundMillis::of(task.round_millis.clone().unwrap_or(millis)),
-        trainer: trainers::name_of(&spec.model).into(),
+        round_millis: RoundMillis::from_durations(task.round_millis.clone().unwrap_or(millis)),
+        trainer: trainers::trainer_name(&spec.model).into(),
         seconds: task.timings.clone(),
         record_head: RecordHead { length: record.head.length, hash: record.head.hash.clone() },
         simulated: job.manifest().is_simulated(),
@@ -137,9 +146,9 @@ pub(super) fn summarise(
 }
 
 /// Returns the primary metric of each baseline that was trained on the same records.
-fn models(all: &Compared) -> Option<Models> {
-    let quality = |model: &Trained| {
-        Some((model.name.to_owned(), tree_comparison::quality(model.measured.first()?)?))
+fn models(all: &RankedBaselines) -> Option<Models> {
+    let quality = |model: &BaselineResult| {
+        Some((model.name.to_owned(), tree_comparison::quality(model.evaluations.first()?)?))
     };
     let best = all.first()?.name.to_owned();
     Some(Models { best, tried: all.iter().filter_map(quality).collect() })
@@ -156,68 +165,72 @@ fn quality(replayed: &Replay) -> Option<Quality> {
 }
 
 /// How the released parameters were chosen; absent unless the job evaluates during training.
-fn released(replayed: &Replay) -> Option<Released> {
+fn released(replayed: &Replay) -> Option<ReleasedModelChoice> {
     let rules = replayed.job.plan().rules?;
     let choice = replayed.job.plan().choice(&replayed.state);
-    Some(Released {
+    Some(ReleasedModelChoice {
         trained: choice.trained,
         evaluation: choice.evaluation,
-        metric: rules.measure().into(),
+        metric: rules.metric_name().into(),
         best: rules.keep == Keep::Best,
         stopped_early: choice.stopped,
     })
 }
 
 /// The best baselines: the pooled one and each agency's.
-type Others<'a> = (Option<Evaluation>, &'a [(String, Evaluation)]);
+type BestBaselines<'a> = (Option<Evaluation>, &'a [(String, Evaluation)]);
 
 /// Returns the error metrics of all models, for a numeric or count label.
 fn amounts(
     data: &DataSpec,
     last: &Evaluation,
-    others: Others<'_>,
+    best_baselines: BestBaselines<'_>,
 ) -> Result<Amounts, SimulationError> {
-    let error = |e: &Evaluation| defined("error", e.errors.map(|errors| errors.absolute));
+    let error = |e: &Evaluation| require_defined("error", e.errors.map(|errors| errors.absolute));
     Ok(Amounts {
         counts: matches!(data.label.values, LabelValues::Count { .. }),
-        explained: of_all(last, others, explained)?,
-        loss: losses(last, others, 1.0)?,
-        absolute_error: of_all(last, others, error)?,
+        explained: metric_for_all(last, best_baselines, explained)?,
+        loss: losses(last, best_baselines, 1.0)?,
+        absolute_error: metric_for_all(last, best_baselines, error)?,
     })
 }
 
 /// Returns the losses of all models, divided by `unit`.
-fn losses(last: &Evaluation, others: Others<'_>, unit: f64) -> Result<Losses, SimulationError> {
-    of_all(last, others, |e| Ok(defined("loss", e.log_loss)? / unit))
+fn losses(
+    last: &Evaluation,
+    best_baselines: BestBaselines<'_>,
+    unit: f64,
+) -> Result<Losses, SimulationError> {
+    metric_for_all(last, best_baselines, |e| Ok(require_defined("loss", e.log_loss)? / unit))
 }
 
 /// Computes a metric for the federated model and all baselines.
-fn of_all(
+fn metric_for_all(
     last: &Evaluation,
-    others: Others<'_>,
-    of: impl Fn(&Evaluation) -> Result<f64, SimulationError>,
+    best_baselines: BestBaselines<'_>,
+    metric: impl Fn(&Evaluation) -> Result<f64, SimulationError>,
 ) -> Result<Losses, SimulationError> {
-    let (pooled, silos) = of_others(others, |e| of(e).map(Some))?;
-    Ok(Losses { federated: of(last)?, pooled, silos })
+    let (pooled, silos) = metric_for_baselines(best_baselines, |e| metric(e).map(Some))?;
+    Ok(Losses { federated: metric(last)?, pooled, silos })
 }
 
 /// Computes a metric for the pooled and single-agency baselines, where it is defined.
-fn of_others(
-    (pooled, silos): Others<'_>,
-    of: impl Fn(&Evaluation) -> Result<Option<f64>, SimulationError>,
+fn metric_for_baselines(
+    (pooled, silos): BestBaselines<'_>,
+    metric: impl Fn(&Evaluation) -> Result<Option<f64>, SimulationError>,
 ) -> Result<(Option<f64>, BTreeMap<String, f64>), SimulationError> {
     let mut each = BTreeMap::new();
     for (name, measured) in silos {
-        each.extend(of(measured)?.map(|figure| (name.clone(), figure)));
+        each.extend(metric(measured)?.map(|figure| (name.clone(), figure)));
     }
-    Ok((pooled.as_ref().map_or(Ok(None), of)?, each))
+    Ok((pooled.as_ref().map_or(Ok(None), metric)?, each))
 }
 
 /// Returns the survivor count and uploaded bytes of each training round.
 fn training_rounds(replayed: &Replay) -> impl Iterator<Item = (usize, u64)> {
     let plan = replayed.job.plan();
     let rounds = replayed.record.rounds.iter().map(|r| &r.entry);
-    let trains = |round| plan.operation(round).is_some_and(|o| o.operation.trains());
+    let trains = |round| plan.operation(round).is_some_and(|o| o.operation.is_training());
     rounds.filter(move |r| trains(r.round)).map(|r| (r.survivors.len(), r.bytes_up))
 }
 

@@ -8,7 +8,7 @@ use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::ModelSpec;
 use tributary_job::{JobSpec, Normalisation};
 use tributary_training::scoring::evaluation::{CHUNK, evaluate_in_parts, predict};
-use tributary_training::trainer::WINDOWS_AT_ONCE;
+use tributary_training::trainer::WINDOW_BATCH_SIZE;
 use tributary_training::{Evaluation, Trainer};
 
 use tributary_federation::error::SimulationError;
@@ -23,9 +23,9 @@ pub(super) type Model<'a> = (&'a [f32], &'a Normalisation);
 pub(super) struct Tester {
     pub(super) trainer: Box<dyn Trainer>,
     /// Records of one call of the trainer.
-    part: usize,
+    chunk_size: usize,
     /// Cached evaluations, by parameter hash and normalisation.
-    known: Vec<([u8; 32], Normalisation, Evaluation)>,
+    cache: Vec<([u8; 32], Normalisation, Evaluation)>,
 }
 
 /// Returns whether a model builds on a pretrained base, so that records are slow to process and few parameters are
@@ -46,11 +46,11 @@ impl Tester {
         job: &JobSpec,
         assets: &Assets,
     ) -> Result<Self, SimulationError> {
-        let trainer = trainers::make_alone(kind, (&job.model, &job.data), assets)?;
+        let trainer = trainers::make_multithreaded(kind, (&job.model, &job.data), assets)?;
         // Large enough to use every core, and small enough to report progress and to free the trainer process for
         // agencies.
-        let part = if has_base(&job.model) { WINDOWS_AT_ONCE * cores().get() } else { CHUNK };
-        Ok(Self { trainer, part, known: Vec::new() })
+        let part = if has_base(&job.model) { WINDOW_BATCH_SIZE * cores().get() } else { CHUNK };
+        Ok(Self { trainer, chunk_size: part, cache: Vec::new() })
     }
 
     /// Evaluates a model on the test table, which must be the same in every call. `done` receives the number of
@@ -62,11 +62,11 @@ impl Tester {
         done: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let hash = fingerprint(parameters);
-        if let Some((.., found)) = self.known.iter().find(|(of, by, _)| (of, by) == (&hash, norm)) {
+        if let Some((.., found)) = self.cache.iter().find(|(of, by, _)| (of, by) == (&hash, norm)) {
             return Ok(*found);
         }
         let found = self.measure_on(test, (parameters, norm), done)?;
-        self.known.push((hash, norm.clone(), found));
+        self.cache.push((hash, norm.clone(), found));
         Ok(found)
     }
 
@@ -77,7 +77,7 @@ impl Tester {
         (parameters, norm): Model<'_>,
     ) -> Result<Vec<f32>, SimulationError> {
         let mut predictions = Vec::new();
-        for part in all_rows(table).chunks(self.part) {
+        for part in all_rows(table).chunks(self.chunk_size) {
             predictions.extend(predict(self.trainer.as_mut(), parameters, table, part, norm)?);
         }
         Ok(predictions)
@@ -91,6 +91,6 @@ impl Tester {
         done: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let (trainer, rows) = (self.trainer.as_mut(), all_rows(table));
-        Ok(evaluate_in_parts(trainer, parameters, (table, &rows), norm, (self.part, done))?)
+        Ok(evaluate_in_parts(trainer, parameters, (table, &rows), norm, (self.chunk_size, done))?)
     }
 }

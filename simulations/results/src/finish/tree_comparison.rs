@@ -13,13 +13,14 @@ use tributary_federation::tables::data::Tables;
 use tributary_job::{JobSpec, Plan};
 use tributary_training::Evaluation;
 
-use super::{Finish, Meter, Tester};
+use super::{FinishTask, ReplayEvaluator, Tester};
 
 /// Sections that are specific to the job's own model.
-const OWN: [&str; 6] = ["training", "evaluation", "fairness", "repair", "attribution", "study"];
+const MODEL_SECTIONS: [&str; 6] =
+    ["training", "evaluation", "fairness", "repair", "attribution", "study"];
 
 /// Privacy settings that apply to every model family.
-const PROMISE: [&str; 3] = ["mode", "epsilon", "delta"];
+const GUARANTEE_KEYS: [&str; 3] = ["mode", "epsilon", "delta"];
 
 /// Number of rounds. More rounds hardly improve the trees.
 const ROUNDS: u32 = 30;
@@ -28,7 +29,10 @@ const ROUNDS: u32 = 30;
 ///
 /// # Errors
 /// If trees cannot learn what the job does, or the simulated federation fails.
-pub(super) fn train(task: &Finish<'_>, tables: &Tables) -> Result<Option<f64>, SimulationError> {
+pub(super) fn train(
+    task: &FinishTask<'_>,
+    tables: &Tables,
+) -> Result<Option<f64>, SimulationError> {
     let refused = |problem: String| SimulationError::Job {
         path: task.job_path.to_owned(),
         problem: format!("boosted trees beside its model: {problem}"),
@@ -38,7 +42,7 @@ pub(super) fn train(task: &Finish<'_>, tables: &Tables) -> Result<Option<f64>, S
     let epsilon = planned(task.job)?.epsilon().map_err(|e| refused(e.to_string()))?;
     let mut job = with_trees(task.job, epsilon.map(|e| e.epsilon)).map_err(refused)?;
     job.choose_rounds(ROUNDS);
-    job.settle(&declared);
+    job.resolve_defaults(&declared);
     planned(&job)?;
     let setup = Setup {
         job: &job,
@@ -53,7 +57,7 @@ pub(super) fn train(task: &Finish<'_>, tables: &Tables) -> Result<Option<f64>, S
     let run = outcome.evidence.write(folder.path())?;
     let replayed = replay(&run, |_, _| Ok::<_, SimulationError>(()))?;
     let mut meter =
-        Meter::new(Tester::new(task.trainer, &job, &tables.assets)?, &job, &tables.test);
+        ReplayEvaluator::new(Tester::new(task.trainer, &job, &tables.assets)?, &job, &tables.test);
     Ok(quality(&meter.measure(&replayed.released(), &mut |_| {})?))
 }
 
@@ -70,14 +74,14 @@ fn with_trees(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
     }
     let text = job.to_toml().map_err(|error| error.to_string())?;
     let mut file: Table = toml::from_str(&text).map_err(|error| error.to_string())?;
-    OWN.into_iter().for_each(|section| _ = file.remove(section));
+    MODEL_SECTIONS.into_iter().for_each(|section| _ = file.remove(section));
     if let Some(data) = file.get_mut("data").and_then(Value::as_table_mut) {
         data.remove("groups");
     }
     let family = Table::from_iter([("family".to_owned(), Value::from("trees"))]);
     file.insert("model".to_owned(), Value::Table(family));
     if let Some(privacy) = file.get_mut("privacy").and_then(Value::as_table_mut) {
-        privacy.retain(|name, _| PROMISE.contains(&name));
+        privacy.retain(|name, _| GUARANTEE_KEYS.contains(&name));
         if let Some(epsilon) = epsilon {
             // The job may specify a noise multiplier instead of epsilon.
             privacy.entry("epsilon").or_insert(Value::from(epsilon));

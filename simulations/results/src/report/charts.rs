@@ -1,38 +1,43 @@
 //! The charts of a run: how its model learned, how it compares, and where the time went.
 
 use tributary_render::chart::{Chart, Mark};
-use tributary_render::rounds::{self, after};
+use tributary_render::rounds::{self, point_after_round};
 
 use crate::summary::Summary;
 
 /// Axis limits that keep an untrained model from flattening the curve: the margin below the final and baseline values
 /// and, for errors, the multiple of them.
-const DEPTH: f64 = 0.09;
-const HEIGHT: f64 = 2.0;
+const AXIS_MARGIN_BELOW: f64 = 0.09;
+const ERROR_AXIS_FACTOR: f64 = 2.0;
 
 /// Quality on the test table by round, with pooled and best agency alone as levels.
 pub fn learning_curve(s: &Summary) -> Chart {
     let pooled = s.pooled_quality().map(|quality| Mark::new("pooled, no privacy", quality, 3));
     let silo = s.best_silo().map(|(name, best)| Mark::new(format!("best alone ({name})"), best, 3));
     let levels: Vec<Mark> = pooled.into_iter().chain(silo).collect();
-    let matters = || levels.iter().filter_map(|level| level.value).chain([s.quality()]);
-    let (least, most) = ends(matters());
-    let (lowest, highest) = ends(s.learning_curve.iter().map(|p| p.quality()).chain(matters()));
+    let key_values = || levels.iter().filter_map(|level| level.value).chain([s.quality()]);
+    let (min_key, max_key) = min_max(key_values());
+    let (lowest, highest) =
+        min_max(s.learning_curve.iter().map(|p| p.quality()).chain(key_values()));
     let (range, how) = match s.less_is_better() {
-        true => ((lowest, highest.min(HEIGHT * most)), "falls"),
-        false => ((lowest.max(least - DEPTH), highest), "rises"),
+        true => ((lowest, highest.min(ERROR_AXIS_FACTOR * max_key)), "falls"),
+        false => ((lowest.max(min_key - AXIS_MARGIN_BELOW), highest), "rises"),
     };
-    let (measure, last, count) = (s.measure(), s.quality(), s.rounds);
+    let (measure, last, count) = (s.metric_name(), s.quality(), s.rounds);
     let first = s.learning_curve.first().map_or(last, |p| p.quality());
     let title = format!("Test {measure} {how} from {first:.3} to {last:.3} in {count} rounds");
-    let mut chart = Chart { levels, range: Some(range), ..rounds::chart(title) };
-    chart.line("this federation", s.learning_curve.iter().map(|p| after(p.round, p.quality())));
+    let mut chart = Chart { reference_lines: levels, range: Some(range), ..rounds::chart(title) };
+    chart.line(
+        "this federation",
+        s.learning_curve.iter().map(|p| point_after_round(p.round, p.quality())),
+    );
     chart
 }
 
 /// Charts the test metric of every model. Bars start at 0.5 for AUC, and otherwise at 0.
 pub fn comparison(s: &Summary, pooled: f64) -> Chart {
-    let federated = |name: &str, quality| Mark { stands_out: true, ..Mark::new(name, quality, 3) };
+    let federated =
+        |name: &str, quality| Mark { is_highlighted: true, ..Mark::new(name, quality, 3) };
     let mut marks = vec![Mark::new("all data pooled, no privacy", pooled, 3)];
     marks.push(federated("this federation", s.quality()));
     marks.extend(s.trees.map(|trees| federated("the same with trees", trees)));
@@ -47,7 +52,7 @@ pub fn comparison(s: &Summary, pooled: f64) -> Chart {
         None => "1 is perfect",
     };
     let origin = if s.test_auc.is_some() { 0.5 } else { 0.0 };
-    Chart { marks, origin, ..Chart::new(format!("test {} ({scale})", s.measure()), "") }
+    Chart { marks, origin, ..Chart::new(format!("test {} ({scale})", s.metric_name()), "") }
 }
 
 /// The seconds of each phase, in the order in which they happen.
@@ -55,7 +60,7 @@ pub fn time(s: &Summary) -> Chart {
     const ORDER: [&str; 6] = ["setup", "build", "data", "enrol", "train", "finish"];
     let phases = s.seconds.iter().filter(|(name, _)| *name != "total");
     let mark = |(name, seconds): (&String, &f64)| Mark {
-        shown: seconds_in_words(*seconds),
+        value_label: format_duration(*seconds),
         ..Mark::new(name, *seconds, 0)
     };
     let mut marks: Vec<Mark> = phases.map(mark).collect();
@@ -64,7 +69,7 @@ pub fn time(s: &Summary) -> Chart {
 }
 
 /// `75 s` as `1 min 15 s`.
-pub fn seconds_in_words(seconds: f64) -> String {
+pub fn format_duration(seconds: f64) -> String {
     if seconds < 60.0 {
         return format!("{seconds:.1} s");
     }
@@ -73,7 +78,7 @@ pub fn seconds_in_words(seconds: f64) -> String {
 }
 
 /// Returns the minimum and maximum of `values`.
-pub fn ends(values: impl Iterator<Item = f64>) -> (f64, f64) {
+pub fn min_max(values: impl Iterator<Item = f64>) -> (f64, f64) {
     let none = (f64::INFINITY, f64::NEG_INFINITY);
     values.fold(none, |(low, high), value| (low.min(value), high.max(value)))
 }
@@ -81,20 +86,20 @@ pub fn ends(values: impl Iterator<Item = f64>) -> (f64, f64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::tests::{example, of_numbers};
+    use crate::report::tests::{example, regression_example};
 
     #[test]
     fn minutes_are_carried() {
-        assert_eq!(seconds_in_words(0.04), "0.0 s");
-        assert_eq!(seconds_in_words(75.0), "1 min 15 s");
-        assert_eq!(seconds_in_words(119.7), "2 min 00 s");
+        assert_eq!(format_duration(0.04), "0.0 s");
+        assert_eq!(format_duration(75.0), "1 min 15 s");
+        assert_eq!(format_duration(119.7), "2 min 00 s");
     }
 
     #[test]
     fn an_untrained_model_does_not_flatten_the_curve() {
         let chart = learning_curve(&example());
-        assert_eq!(chart.range, Some((0.71 - DEPTH, 0.75)));
+        assert_eq!(chart.range, Some((0.71 - AXIS_MARGIN_BELOW, 0.75)));
         assert!(chart.html("a").contains("Not drawn: after round 1, this federation: 0.500."));
-        assert_eq!(learning_curve(&of_numbers()).range, Some((0.4, 1.4)));
+        assert_eq!(learning_curve(&regression_example()).range, Some((0.4, 1.4)));
     }
 }

@@ -3,48 +3,48 @@
 use maud::{Markup, PreEscaped, html};
 use tributary_analysis::effects::{Curve, Effects, Importance, Point, Value};
 use tributary_render::Table;
-use tributary_render::chart::{Chart, Mark, Place};
+use tributary_render::chart::{AxisPosition, Chart, Mark};
 
-use super::charts::ends;
-use super::sentences::thousands;
+use super::charts::min_max;
+use super::sentences::format_thousands;
 use crate::summary::Summary;
 
 /// Maximum columns named in the text.
-const NAMED: usize = 5;
+const MAX_NAMED_COLUMNS: usize = 5;
 /// Maximum columns in the bar chart.
-const BARS: usize = 15;
+const MAX_BARS: usize = 15;
 /// Curves shown without expanding the details.
-const OPEN: usize = 4;
+const VISIBLE_CURVES: usize = 4;
 
 /// Renders the section, which is empty for models without tabular features.
 pub fn section(s: &Summary) -> Markup {
     let Some(effects) = s.effects.as_ref().filter(|effects| !effects.importance.is_empty()) else {
         return Markup::default();
     };
-    let (loss, all) = (s.loss(), &effects.importance);
+    let (loss, all) = (s.loss_name(), &effects.importance);
     let bar = |each: &Importance| mark(&each.column, each.loss_rise);
-    let marks = all.iter().take(BARS).map(bar).collect();
+    let marks = all.iter().take(MAX_BARS).map(bar).collect();
     let bars = Chart { marks, ..Chart::new(format!("Rise of the {loss} without each column"), "") };
-    let rows = all.iter().map(|each| [each.column.clone(), figure(each.loss_rise)]);
-    let table = Table::of_numbers("Importance", ["column", &format!("rise of the {loss}")]);
+    let rows = all.iter().map(|each| [each.column.clone(), format_significant(each.loss_rise)]);
+    let table = Table::new_numeric("Importance", ["column", &format!("rise of the {loss}")]);
     let drawn = |(number, curve): (usize, &Curve)| {
         let chart = effect(effects, curve).html(&format!("effect-{number}"));
         html! { h3 { (curve.column) } (PreEscaped(chart)) }
     };
     let curves: Vec<Markup> = effects.curves.iter().enumerate().map(drawn).collect();
-    let (open, others) = curves.split_at(curves.len().min(OPEN));
+    let (open, others) = curves.split_at(curves.len().min(VISIBLE_CURVES));
     html! {
         section id="effects" {
             h2 { "Feature importance" }
-            p { (in_words(effects)) }
+            p { (describe_importance(effects)) }
             p.note {
-                "By how much the " (loss) " on " (thousands(effects.rows)) " rows of the test table, which is "
-                (figure(effects.loss)) ", rises when a column's cells are shuffled among them. Correlated columns share their importance. \
+                "By how much the " (loss) " on " (format_thousands(effects.rows)) " rows of the test table, which is "
+                (format_significant(effects.loss)) ", rises when a column's cells are shuffled among them. Correlated columns share their importance. \
                  This is about the model: it does not say what causes what. It needs a test table in one place, as \
                  simulations have it; a real federation has none, and would not show these figures."
             }
             (PreEscaped(bars.html("importance")))
-            @if all.len() > BARS {
+            @if all.len() > MAX_BARS {
                 details { summary { "All " (all.len()) " columns" } (table.rows(rows)) }
             }
             @if !curves.is_empty() {
@@ -69,29 +69,30 @@ pub fn section(s: &Summary) -> Markup {
 /// Charts a column's partial dependence: a line for numbers, or a dot per category.
 fn effect(effects: &Effects, Curve { column, points }: &Curve) -> Chart {
     let all = effects.curves.iter().flat_map(|curve| &curve.points);
-    let range = Some(ends(all.flat_map(|point| point.means.iter().copied())));
+    let range = Some(min_max(all.flat_map(|point| point.means.iter().copied())));
     let title = format!("Mean {} by {column}", effects.answers.join(", "));
-    let mut chart = Chart { range, is_numbered: true, ..Chart::new(title, column) };
+    let mut chart = Chart { range, has_numeric_axis: true, ..Chart::new(title, column) };
     for (rank, Point { value, means }) in points.iter().enumerate() {
         let (group, place) = match value {
-            Value::Number(at) => (at.to_string(), Some(Place { rank, at: *at })),
+            Value::Number(at) => (at.to_string(), Some(AxisPosition { rank, at: *at })),
             Value::Category(name) => (name.clone(), None),
         };
         for (answer, mean) in effects.answers.iter().zip(means) {
             let series = if means.len() > 1 { answer.clone() } else { String::new() };
-            chart.marks.push(Mark { series, place, ..mark(&group, *mean) });
+            chart.marks.push(Mark { series, position: place, ..mark(&group, *mean) });
         }
     }
     chart
 }
 
 fn mark(group: &str, value: f64) -> Mark {
-    Mark { shown: figure(value), ..Mark::new(group, value, 0) }
+    Mark { value_label: format_significant(value), ..Mark::new(group, value, 0) }
 }
 
 /// Returns a sentence that names the most important columns.
-fn in_words(effects: &Effects) -> String {
-    let needed = effects.importance.iter().filter(|each| each.loss_rise > 0.0).take(NAMED);
+fn describe_importance(effects: &Effects) -> String {
+    let needed =
+        effects.importance.iter().filter(|each| each.loss_rise > 0.0).take(MAX_NAMED_COLUMNS);
     let names: Vec<&str> = needed.map(|each| each.column.as_str()).collect();
     match names.as_slice() {
         [] => "The model predicts these rows no worse without any one of its columns.".to_owned(),
@@ -103,7 +104,7 @@ fn in_words(effects: &Effects) -> String {
 }
 
 /// Formats a number with four significant digits.
-fn figure(value: f64) -> String {
+fn format_significant(value: f64) -> String {
     let before = if value == 0.0 { 0.0 } else { value.abs().log10().floor() + 1.0 };
     format!("{value:.*}", (4.0 - before).clamp(0.0, 9.0) as usize)
 }
@@ -171,7 +172,7 @@ mod tests {
     #[test]
     fn figures_have_four_digits() {
         assert_eq!(
-            [0.0, 0.01234, 2.34567, 81234.4].map(figure),
+            [0.0, 0.01234, 2.34567, 81234.4].map(format_significant),
             ["0.0000", "0.01234", "2.346", "81234"]
         );
     }

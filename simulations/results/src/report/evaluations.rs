@@ -3,8 +3,8 @@
 
 use maud::{Markup, PreEscaped, html};
 use tributary_job::EvaluationPoint;
-use tributary_job::evaluation::{Interval, Measured, SQUARED_ERROR};
-use tributary_render::rounds::{self, Reading, held_out};
+use tributary_job::evaluation::{EvaluationMetrics, Interval, SQUARED_ERROR};
+use tributary_render::rounds::{self, MetricPoint, held_out_chart};
 use tributary_render::{Column, table};
 
 use crate::summary::Summary;
@@ -14,23 +14,24 @@ pub fn section(s: &Summary) -> Markup {
     if s.evaluations.len() < 2 {
         return Markup::default();
     }
-    let (off, speaks) = (s.less_is_better(), s.bits_per_token.is_some());
-    let names: &[&str] = match (off, speaks) {
+    let (less_is_better, is_language_model) = (s.less_is_better(), s.bits_per_token.is_some());
+    let names: &[&str] = match (less_is_better, is_language_model) {
         _ if s.amounts.is_some() => {
-            &["records", s.measure(), "mean absolute error, in standard deviations"]
+            &["records", s.metric_name(), "mean absolute error, in standard deviations"]
         }
         (true, _) => &["records", SQUARED_ERROR],
         (false, true) => &["windows of text", "AUC", "accuracy", "bits a token"],
         (false, false) => &["records", "AUC", "accuracy", "log loss, nats"],
     };
-    let figures = |m: &Measured| {
-        let or_none = |figure: &Option<Interval>| figure.as_ref().map(within).unwrap_or_default();
+    let figures = |m: &EvaluationMetrics| {
+        let or_none =
+            |figure: &Option<Interval>| figure.as_ref().map(format_interval).unwrap_or_default();
         let records = format!("{:.0}", m.records);
-        let loss = within(&if speaks { bits(&m.log_loss) } else { m.log_loss });
+        let loss = format_interval(&if is_language_model { bits(&m.log_loss) } else { m.log_loss });
         if let Some(misses) = &m.misses {
-            return vec![records, or_none(&misses.explained), within(&misses.absolute)];
+            return vec![records, or_none(&misses.explained), format_interval(&misses.absolute)];
         }
-        match off {
+        match less_is_better {
             true => vec![records, loss],
             false => vec![records, or_none(&m.auc), or_none(&m.accuracy), loss],
         }
@@ -80,7 +81,7 @@ fn outcome(s: &Summary) -> String {
 
 /// Charts the primary metric by secure round, with confidence intervals.
 fn chart(s: &Summary) -> String {
-    let figure = |m: &Measured| match s.test_auc {
+    let figure = |m: &EvaluationMetrics| match s.test_auc {
         _ if s.amounts.is_some() => m.misses.and_then(|misses| misses.explained),
         Some(_) => m.auc,
         None if s.less_is_better() => Some(m.log_loss),
@@ -90,10 +91,16 @@ fn chart(s: &Summary) -> String {
     let chosen = chosen.and_then(|e| s.evaluations.get(e as usize)).map(|p| p.round);
     let reading = |p: &EvaluationPoint| {
         let Interval { value, low, high } = figure(p.measured.as_ref()?)?;
-        Some(Reading { round: p.round + 1, value, low, high, released: chosen == Some(p.round) })
+        Some(MetricPoint {
+            round: p.round + 1,
+            value,
+            low,
+            high,
+            released: chosen == Some(p.round),
+        })
     };
-    let readings: Vec<Reading> = s.evaluations.iter().filter_map(reading).collect();
-    held_out(&readings, s.measure()).html("held-out")
+    let readings: Vec<MetricPoint> = s.evaluations.iter().filter_map(reading).collect();
+    held_out_chart(&readings, s.metric_name()).html("held-out")
 }
 
 fn bits(nats: &Interval) -> Interval {
@@ -101,19 +108,19 @@ fn bits(nats: &Interval) -> Interval {
     Interval { value: bits(nats.value), low: bits(nats.low), high: bits(nats.high) }
 }
 
-fn within(interval: &Interval) -> String {
-    rounds::within(interval.value, interval.low, interval.high)
+fn format_interval(interval: &Interval) -> String {
+    rounds::format_with_margin(interval.value, interval.low, interval.high)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::tests::{example, of_numbers};
-    use crate::summary::Released;
+    use crate::report::tests::{example, regression_example};
+    use crate::summary::ReleasedModelChoice;
 
     fn point(round: u32, auc: f64) -> EvaluationPoint {
         let interval = |value: f64| Interval { value, low: value - 0.02, high: value + 0.02 };
-        let measured = Measured {
+        let measured = EvaluationMetrics {
             records: 412.3,
             accuracy: Some(interval(0.7)),
             log_loss: interval(0.5),
@@ -130,7 +137,7 @@ mod tests {
         assert_eq!(section(&s).into_string(), "");
         s.evaluations = vec![point(2, 0.61), point(4, 0.64), point(5, 0.63)];
         s.evaluations[2].measured = None;
-        s.released = Some(Released {
+        s.released = Some(ReleasedModelChoice {
             trained: 4,
             evaluation: Some(1),
             metric: "log_loss".into(),
@@ -152,9 +159,9 @@ mod tests {
             2,
             "for wide windows and for narrow ones"
         );
-        let mut off = of_numbers();
-        off.evaluations = [point(2, 0.0), point(4, 0.0)].to_vec();
-        let page = section(&off).into_string();
+        let mut less_is_better = regression_example();
+        less_is_better.evaluations = [point(2, 0.0), point(4, 0.0)].to_vec();
+        let page = section(&less_is_better).into_string();
         assert!(
             page.contains(">mean squared error</th></tr></thead>")
                 && page.contains("0.5000 \u{b1} 0.0200")

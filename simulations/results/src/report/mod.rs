@@ -13,10 +13,10 @@ mod strip;
 
 use std::path::Path;
 
-pub use charts::ends;
+pub use charts::min_max;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-pub use statement::{about_statement, statement_page};
-use tributary_evidence::record::{self, Record};
+pub use statement::{statement_page, statement_sections};
+use tributary_evidence::record::{self, JobLog};
 use tributary_federation::error::{SimulationError, write_file};
 use tributary_federation::evidence::RECORD;
 use tributary_model_files::card::{Fairness, calibration};
@@ -34,7 +34,7 @@ pub const FILE: &str = "report.html";
 pub fn write(out: &Path) -> Result<(), SimulationError> {
     let summary = Summary::read(&out.join(summary::FILE))?;
     let path = out.join(RECORD);
-    let record = record::read_own(&path)?;
+    let record = record::read_self_described(&path)?;
     if record.head.hash != summary.record_head.hash {
         let problem = "is not the job log that summary.json was made from";
         return Err(SimulationError::evidence(path.display().to_string(), problem));
@@ -43,7 +43,7 @@ pub fn write(out: &Path) -> Result<(), SimulationError> {
 }
 
 /// The page.
-pub fn page(s: &Summary, record: &Record) -> String {
+pub fn page(s: &Summary, record: &JobLog) -> String {
     let body = html! {
         (sections::head(s))
         main {
@@ -55,20 +55,20 @@ pub fn page(s: &Summary, record: &Record) -> String {
             (effects::section(s))
             @for part in s.fairness.iter().flat_map(Fairness::sections) { (part) }
             (sections::comparison(s))
-            (sections::who_took_part(s, record))
+            (sections::participation(s, record))
             (privacy::spent(s))
-            (privacy::promised(s))
+            (privacy::guarantees(s))
             (sections::agencies(s))
             (sections::time(s))
-            (sections::check(s))
+            (sections::verification(s))
         }
         (sections::foot(s))
     };
-    alone(&format!("{}: report of a federated training", s.job), &body)
+    standalone_page(&format!("{}: report of a federated training", s.job), &body)
 }
 
 /// Wraps `body` in a self-contained HTML page.
-fn alone(title: &str, body: &Markup) -> String {
+fn standalone_page(title: &str, body: &Markup) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {

@@ -2,10 +2,10 @@
 
 use maud::{Markup, PreEscaped, html};
 use tributary_dp::Adversary;
-use tributary_render::Column::{Number, Words};
+use tributary_render::Column::{Number, Text};
 use tributary_render::{rounds, table};
 
-use super::sentences::odds;
+use super::sentences::describe_odds;
 use crate::summary::Summary;
 
 /// Epsilon by round.
@@ -34,7 +34,7 @@ pub fn spent(s: &Summary) -> Markup {
                  record after each round, according to the job log; the dashed line is the maximum of the approved \
                  plan."
             }
-            (PreEscaped(rounds::spent(&s.epsilon_by_round, plan).html("privacy")))
+            (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, plan).html("privacy")))
             p {
                 (format!(
                     "The job log shows {} attempts, {shown:.2} of the {plan:.2} that the agencies reserved and that \
@@ -47,30 +47,35 @@ pub fn spent(s: &Summary) -> Markup {
 }
 
 /// The privacy statement in words.
-pub fn promised(s: &Summary) -> Markup {
+pub fn guarantees(s: &Summary) -> Markup {
     if s.epsilon.is_none() {
         return Markup::default();
     }
     let columns = [
-        Words("against"),
+        Text("against"),
         Number("noise shares it does not know"),
         Number("epsilon"),
-        Words("in words"),
+        Text("in words"),
     ];
     let rows: Vec<Vec<Markup>> = s
         .epsilon_against
         .iter()
         .map(|line| {
             let (epsilon, meaning) = match line.epsilon {
-                Some(epsilon) => (format!("{epsilon:.2}"), odds(epsilon)),
+                Some(epsilon) => (format!("{epsilon:.2}"), describe_odds(epsilon)),
                 None => ("none stated".to_owned(), "no guarantee".to_owned()),
             };
-            let who = line.adversary.in_words();
-            let who = match line.adversary {
-                Adversary::Colluders => html! { b { (who) } },
-                _ => html! { (who) },
+            let adversary = line.adversary.description();
+            let adversary = match line.adversary {
+                Adversary::Colluders => html! { b { (adversary) } },
+                _ => html! { (adversary) },
             };
-            vec![who, html! { (line.honest_shares) }, html! { (epsilon) }, html! { (meaning) }]
+            vec![
+                adversary,
+                html! { (line.honest_shares) },
+                html! { (epsilon) },
+                html! { (meaning) },
+            ]
         })
         .collect();
     html! {

@@ -1,12 +1,12 @@
 //! The report's sections, except those on privacy.
 
 use maud::{Markup, PreEscaped, html};
-use tributary_evidence::record::Record;
-use tributary_render::Column::{Number, Words};
+use tributary_evidence::record::JobLog;
+use tributary_render::Column::{Number, Text};
 use tributary_render::{facts, table};
 
 use super::charts;
-use super::sentences::{gained, headline, result, thousands};
+use super::sentences::{format_gain, format_thousands, headline, result};
 use super::strip::{self, Presence, presence_spans};
 use crate::summary::Summary;
 
@@ -51,12 +51,12 @@ pub fn figures(s: &Summary) -> Markup {
         div.figures {
             div.figure.main {
                 b { (format!("{:.3}", s.quality())) }
-                span { "test " (s.measure()) " of the shared model" }
+                span { "test " (s.metric_name()) " of the shared model" }
             }
             @if let Some(pooled) = s.pooled_quality() {
                 (figure(
                     format!("{pooled:.3}"),
-                    format!("test {} if all data were in one place, no privacy", s.measure()),
+                    format!("test {} if all data were in one place, no privacy", s.metric_name()),
                 ))
             }
             (match s.epsilon {
@@ -82,10 +82,10 @@ pub fn remarks(s: &Summary) -> Markup {
 
 /// Learning curve.
 pub fn learning(s: &Summary) -> Markup {
-    let measure = format!("test {}", s.measure());
+    let measure = format!("test {}", s.metric_name());
     let mut columns = vec![Number("round"), Number(&measure)];
     // A squared error is the loss itself.
-    columns.extend((!s.less_is_better()).then_some(Number(s.loss())));
+    columns.extend((!s.less_is_better()).then_some(Number(s.loss_name())));
     let rows: Vec<Vec<Markup>> = s
         .learning_curve
         .iter()
@@ -99,7 +99,7 @@ pub fn learning(s: &Summary) -> Markup {
         section id="learning-curve" {
             h2 { "How the model learned" }
             p.note {
-                "Quality on the test records, by number of secure rounds. " (explained(s))
+                "Quality on the test records, by number of secure rounds. " (explain_metric(s))
             }
             (PreEscaped(charts::learning_curve(s).html("learning")))
             details {
@@ -111,7 +111,7 @@ pub fn learning(s: &Summary) -> Markup {
 }
 
 /// Explains the primary metric.
-fn explained(s: &Summary) -> &'static str {
+fn explain_metric(s: &Summary) -> &'static str {
     match s.test_auc {
         None if s.amounts.as_ref().is_some_and(|amounts| amounts.counts) => {
             "Explained deviance is the share of Poisson's deviance that the model saves over a constant rate: 1 is perfect, \
@@ -177,9 +177,9 @@ fn pooled_models(s: &Summary) -> String {
 }
 
 /// Survivor strip and incidents.
-pub fn who_took_part(s: &Summary, record: &Record) -> Markup {
+pub fn participation(s: &Summary, record: &JobLog) -> Markup {
     let incidents = incidents(s, record);
-    let everybody = s.survivors.iter().all(|round| round.len() == s.agencies.len());
+    let is_full_participation = s.survivors.iter().all(|round| round.len() == s.agencies.len());
     html! {
         section id="who" {
             h2 { "Who took part" }
@@ -200,7 +200,7 @@ pub fn who_took_part(s: &Summary, record: &Record) -> Markup {
             @if incidents.is_empty() {
                 p {
                     "Nothing happened: "
-                    (if everybody { "every agency took part in every round" } else { "every invited agency took part" })
+                    (if is_full_participation { "every agency took part in every round" } else { "every invited agency took part" })
                     "."
                 }
             } @else {
@@ -211,15 +211,16 @@ pub fn who_took_part(s: &Summary, record: &Record) -> Markup {
 }
 
 /// Lists dropouts, aborted attempts and other incidents by round.
-fn incidents(s: &Summary, record: &Record) -> Vec<(u32, String)> {
+fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
     let mut incidents = Vec::new();
     for agency in &s.agencies {
         let presence_spans = presence_spans(s, agency);
         for (i, stretch) in presence_spans.iter().enumerate() {
-            if stretch.presence != Presence::Lost {
+            if stretch.presence != Presence::DroppedOut {
                 continue;
             }
-            let back = presence_spans[i..].iter().find(|later| later.presence == Presence::In);
+            let back =
+                presence_spans[i..].iter().find(|later| later.presence == Presence::Survived);
             let back = match back {
                 Some(later) => format!(" It took part again from round {} on.", later.from),
                 None if stretch.to == s.rounds => String::new(),
@@ -256,12 +257,12 @@ fn incidents(s: &Summary, record: &Record) -> Vec<(u32, String)> {
 pub fn agencies(s: &Summary) -> Markup {
     let silos = s.silo_quality();
     let (has_models, has_silos) = (!s.silo_models.is_empty(), !silos.is_empty());
-    let alone = format!("test {} alone", s.measure());
+    let alone = format!("test {} alone", s.metric_name());
     let columns = [
-        (Words("agency"), true),
+        (Text("agency"), true),
         (Number("declared records"), true),
         // These columns are omitted without baselines.
-        (Words("model alone"), has_models && has_silos),
+        (Text("model alone"), has_models && has_silos),
         (Number(&alone), has_silos),
         (Number("gained by joining"), has_silos),
         (Number("rounds in the sum"), true),
@@ -271,10 +272,10 @@ pub fn agencies(s: &Summary) -> Markup {
         let model = s.silo_models.get(agency).map_or("", |models| models.best.as_str());
         let cells = [
             agency.clone(),
-            thousands(s.declared_records.get(agency).copied().unwrap_or(0)),
+            format_thousands(s.declared_records.get(agency).copied().unwrap_or(0)),
             model.to_owned(),
             alone.map(|alone| format!("{alone:.3}")).unwrap_or_default(),
-            alone.map(|alone| gained(s, alone)).unwrap_or_default(),
+            alone.map(|alone| format_gain(s, alone)).unwrap_or_default(),
             format!("{} of {}", s.rounds_survived(agency), s.rounds),
         ];
         let shown = cells.into_iter().zip(&columns).filter(|(_, (_, is_there))| *is_there);
@@ -294,7 +295,7 @@ pub fn time(s: &Summary) -> Markup {
     html! {
         section id="time" {
             h2 { "Where the time went" }
-            p { (charts::seconds_in_words(total)) " in all." }
+            p { (charts::format_duration(total)) " in all." }
             (PreEscaped(charts::time(s).html("time")))
             p.note {
                 (format!(
@@ -303,7 +304,7 @@ pub fn time(s: &Summary) -> Markup {
                     s.round_millis.median,
                     s.round_millis.p95,
                     s.bytes_up_per_parameter,
-                    thousands(s.parameters),
+                    format_thousands(s.parameters),
                     s.trainer
                 ))
             }
@@ -312,7 +313,7 @@ pub fn time(s: &Summary) -> Markup {
 }
 
 /// Renders the verification instructions.
-pub fn check(s: &Summary) -> Markup {
+pub fn verification(s: &Summary) -> Markup {
     let head = format!("{} ({} entries)", s.record_head.hash, s.record_head.length);
     html! {
         section id="verify" {

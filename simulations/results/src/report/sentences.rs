@@ -1,17 +1,17 @@
 //! The report's sentences that depend on the outcome of a run, whether good or bad.
 
 /// `12345` as `12,345`.
-pub use tributary_value::number::thousands;
+pub use tributary_value::number::format_thousands;
 
 use crate::summary::Summary;
-use crate::summary::trend::Ending;
+use crate::summary::trend::Convergence;
 
 /// Returns the sentence that replaces an unfavourable comparison if more training might reverse it.
-fn unfinished(s: &Summary) -> Option<&'static str> {
-    match s.ending() {
-        Ending::Settled => None,
-        Ending::StillLearning(_) => Some("It was still learning when training ended."),
-        Ending::Unknown => {
+fn convergence_caveat(s: &Summary) -> Option<&'static str> {
+    match s.convergence() {
+        Convergence::Converged => None,
+        Convergence::StillLearning(_) => Some("It was still learning when training ended."),
+        Convergence::Unknown => {
             Some("Too little was measured to tell whether it had learned all it could.")
         }
     }
@@ -41,10 +41,10 @@ pub fn headline(s: &Summary) -> String {
         _ => {}
     }
     if !beats_every_silo(s) {
-        return format!("{plain} {}", unfinished(s).unwrap_or(NOT_BETTER));
+        return format!("{plain} {}", convergence_caveat(s).unwrap_or(NOT_BETTER));
     }
     if s.silo_test_log_loss.values().any(|alone| has_higher_loss(s, *alone)) {
-        let (measure, loss) = (s.measure(), s.loss());
+        let (measure, loss) = (s.metric_name(), s.loss_name());
         return format!("{plain} It beats every agency alone by {measure}, but not by {loss}.");
     }
     let end = match private {
@@ -66,7 +66,7 @@ fn losses(s: &Summary) -> String {
         s.pooled_test_log_loss.map(|loss| format!("{loss:.3} with all data in one place and "));
     format!(
         " Its {} is {:.3}, against {}{:.3} for a constant prediction.",
-        s.loss(),
+        s.loss_name(),
         found.loss.model,
         pooled.unwrap_or_default(),
         found.loss.constant
@@ -96,25 +96,25 @@ pub fn result(s: &Summary) -> String {
         Some((name, gain)) if gain >= 0.0 => {
             format!(" and {gain:.3} {better} the best agency alone ({name})")
         }
-        Some((name, gain)) if unfinished(s).is_none() => {
+        Some((name, gain)) if convergence_caveat(s).is_none() => {
             format!(", but {:.3} {worse} the best agency alone ({name})", -gain)
         }
         _ => String::new(),
     };
-    let article = if s.measure().starts_with(['A', 'a']) { "an" } else { "a" };
+    let article = if s.metric_name().starts_with(['A', 'a']) { "an" } else { "a" };
     format!(
         "On {} held-out records the shared model reaches {article} {} of {:.3}{to_pooled}{to_silo}.{}",
-        thousands(s.test_records),
-        s.measure(),
+        format_thousands(s.test_records),
+        s.metric_name(),
         s.quality(),
         losses(s)
     )
 }
 
 /// Formats an agency's gain from joining. A negative gain is shown as unknown if training had not converged.
-pub fn gained(s: &Summary, alone: f64) -> String {
+pub fn format_gain(s: &Summary, alone: f64) -> String {
     match s.gain(s.quality(), alone) {
-        gain if gain >= 0.0 || unfinished(s).is_none() => format!("{gain:+.3}"),
+        gain if gain >= 0.0 || convergence_caveat(s).is_none() => format!("{gain:+.3}"),
         _ => "not known yet".to_owned(),
     }
 }
@@ -125,7 +125,7 @@ pub fn beats_every_silo(s: &Summary) -> bool {
 }
 
 /// Describes an epsilon as a bound on the change in odds.
-pub fn odds(epsilon: f64) -> String {
+pub fn describe_odds(epsilon: f64) -> String {
     match epsilon {
         e if e > 7.0 => "no meaningful protection".to_owned(),
         e if e > 2.5 => format!("odds change at most {:.0}-fold", e.exp()),
@@ -136,7 +136,7 @@ pub fn odds(epsilon: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::tests::{example, of_numbers};
+    use crate::report::tests::{example, regression_example};
 
     #[test]
     fn the_words_follow_the_numbers() {
@@ -149,7 +149,7 @@ mod tests {
         assert!(result(&bad).contains("but 0.110 below the best agency alone"));
         // The report does not advise against a model that has not finished training.
         bad.learning_curve.truncate(2);
-        let (words, gain) = (headline(&bad) + &result(&bad), gained(&bad, 0.71));
+        let (words, gain) = (headline(&bad) + &result(&bad), format_gain(&bad, 0.71));
         assert!(words.contains("Too little was measured") && gain == "not known yet", "{words}");
         bad.learning_curve = example().learning_curve;
         for (point, loss) in bad.learning_curve.iter_mut().zip([0.9, 0.85, 0.8, 0.75, 0.7, 0.65]) {
@@ -158,13 +158,13 @@ mod tests {
         let words = headline(&bad) + &result(&bad);
         assert!(words.contains("It was still learning when training ended."), "{words}");
         assert!(!words.contains("best agency alone"), "{words}");
-        assert_eq!(gained(&example(), 0.75), "-0.010");
+        assert_eq!(format_gain(&example(), 0.75), "-0.010");
         let classes = Summary { test_auc: None, ..example() };
         assert!(result(&classes).contains("an accuracy of 0.700"));
-        let numbers = result(&of_numbers());
+        let numbers = result(&regression_example());
         assert!(numbers.contains("reaches a mean squared error of 0.500: 0.100 above what all"));
         assert!(numbers.contains("and 0.200 below the best agency alone (a)"), "{numbers}");
-        assert!(headline(&of_numbers()).contains("beats what any of them learns alone"));
+        assert!(headline(&regression_example()).contains("beats what any of them learns alone"));
         let open = Summary { epsilon: None, ..example() };
         assert!(headline(&open).contains("no differential privacy"));
     }
@@ -191,10 +191,10 @@ mod tests {
 
     #[test]
     fn figures_for_people() {
-        assert_eq!(thousands(7), "7");
-        assert_eq!(thousands(1_234_567), "1,234,567");
-        assert_eq!(odds(1.0), "odds change at most 2.7-fold");
-        assert_eq!(odds(4.0), "odds change at most 55-fold");
-        assert_eq!(odds(31.0), "no meaningful protection");
+        assert_eq!(format_thousands(7), "7");
+        assert_eq!(format_thousands(1_234_567), "1,234,567");
+        assert_eq!(describe_odds(1.0), "odds change at most 2.7-fold");
+        assert_eq!(describe_odds(4.0), "odds change at most 55-fold");
+        assert_eq!(describe_odds(31.0), "no meaningful protection");
     }
 }

@@ -6,10 +6,10 @@ use maud::html;
 use tributary_dp::{AdversaryClaim, Claims, PLD_LABEL, PrivacyStatement, ReleaseClaim};
 use tributary_render::{Section, Table};
 
-use super::alone;
+use super::standalone_page;
 
 /// Returns the sections that follow the statement's headline guarantee.
-pub fn about_statement(statement: &PrivacyStatement) -> Vec<Section> {
+pub fn statement_sections(statement: &PrivacyStatement) -> Vec<Section> {
     let given = |hash: &Option<String>| hash.clone().unwrap_or_else(|| "not given".to_owned());
     let about = &statement.about;
     let audit = about
@@ -27,7 +27,7 @@ pub fn about_statement(statement: &PrivacyStatement) -> Vec<Section> {
             ("software", statement.software.clone()),
         ]),
     ];
-    statement.claims.iter().flat_map(about_claims).chain(rest).collect()
+    statement.claims.iter().flat_map(claim_sections).chain(rest).collect()
 }
 
 /// The page, as HTML. `verified` says whether every claim was recomputed just before.
@@ -39,19 +39,19 @@ pub fn statement_page(statement: &PrivacyStatement, verified: bool) -> String {
     let body = html! {
         header {
             h1 { "Privacy statement" }
-            @for line in statement.in_words() { p.lead { (line) } }
+            @for line in statement.summary_sentences() { p.lead { (line) } }
             p { (checked) }
         }
-        main { @for section in about_statement(statement) { (section) } }
+        main { @for section in statement_sections(statement) { (section) } }
     };
-    alone("Privacy statement", &body)
+    standalone_page("Privacy statement", &body)
 }
 
-fn about_claims(claims: &Claims) -> Vec<Section> {
+fn claim_sections(claims: &Claims) -> Vec<Section> {
     let number = |n: Option<f64>| n.map_or("none stated".to_owned(), |n| format!("{n:.4}"));
     let against = |claim: &AdversaryClaim| {
         [
-            claim.adversary.in_words().to_owned(),
+            claim.adversary.description().to_owned(),
             claim.honest_shares.to_string(),
             number(claim.guarantee.as_ref().map(|g| g.epsilon.epsilon)),
             number(claim.pld_estimate),
@@ -60,24 +60,24 @@ fn about_claims(claims: &Claims) -> Vec<Section> {
     let (proven, estimate) =
         (format!("epsilon, {}", claims.nature), format!("epsilon, {PLD_LABEL}"));
     let headings = ["adversary", "noise shares unknown to them", &proven, &estimate];
-    let adversaries = Table::of_numbers("Epsilon by adversary", headings);
+    let adversaries = Table::new_numeric("Epsilon by adversary", headings);
     let how = [
         format!("Mechanism: {}.", claims.mechanism),
         format!("Sampling: {}.", claims.sampling),
-        format!("Accountant: {}.", claims.accounted()),
+        format!("Accountant: {}.", claims.accountant_description()),
         format!("Floating point: {}.", claims.floating_point),
     ];
     let against = Section::new("Against whom")
         .table(adversaries.rows(claims.adversaries.iter().map(against)))
-        .say(format!(
+        .paragraph(format!(
             "All at delta {:e}. The {} is proven and charged; the {PLD_LABEL} is numerical and promises nothing.",
             claims.delta, claims.nature
         ));
-    let releases = claims.releases.iter().map(about_release);
+    let releases = claims.releases.iter().map(release_section);
     [against].into_iter().chain(releases).chain([Section::new("How").list(how)]).collect()
 }
 
-fn about_release(claim: &ReleaseClaim) -> Section {
+fn release_section(claim: &ReleaseClaim) -> Section {
     let (release, p) = (&claim.release, &claim.release.parameters);
     let (sampler, distance) = (&claim.sampler.name, claim.sampler.total_variation);
     Section::new(format!("Releases of {}", claim.name())).facts([

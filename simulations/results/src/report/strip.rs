@@ -12,11 +12,11 @@ const RIGHT: f64 = 860.0;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
     /// The agency is a survivor.
-    In,
+    Survived,
     /// The agency was invited and dropped out.
-    Lost,
+    DroppedOut,
     /// The agency was not invited.
-    Away,
+    NotInvited,
 }
 
 /// The rounds `[from, to)`, in which an agency's presence is the same.
@@ -40,9 +40,9 @@ pub fn strip(s: &Summary) -> String {
         let y = 4.0 + row * i as f64;
         for PresenceSpan { presence, from, to } in presence_spans(s, agency) {
             let (class, words) = match presence {
-                Presence::In => ("f-in", "in the sum"),
-                Presence::Lost => ("f-lost", "lost during the round"),
-                Presence::Away => ("f-away", "away"),
+                Presence::Survived => ("f-in", "in the sum"),
+                Presence::DroppedOut => ("f-lost", "lost during the round"),
+                Presence::NotInvited => ("f-away", "away"),
             };
             let rounds = if to == from + 1 {
                 format!("round {from}")
@@ -51,8 +51,11 @@ pub fn strip(s: &Summary) -> String {
             };
             let (left, right) = (x.at(f64::from(from)), x.at(f64::from(to)));
             // A single lost round among hundreds must still be seen.
-            let width =
-                if presence == Presence::Lost { (right - left).max(4.0) } else { right - left };
+            let width = if presence == Presence::DroppedOut {
+                (right - left).max(4.0)
+            } else {
+                right - left
+            };
             let tip = format!("{agency}, {rounds}: {words}");
             svg.rect(class, (left, y + 1.5), (width, row - 3.0), 1.5, &tip);
         }
@@ -81,9 +84,9 @@ pub fn presence_spans(s: &Summary, agency: &str) -> Vec<PresenceSpan> {
         let round = round as u32;
         let dropped = s.dropped.get(&round).is_some_and(|names| names.iter().any(|n| n == agency));
         let presence = match (survivors.iter().any(|n| n == agency), dropped) {
-            (true, _) => Presence::In,
-            (false, true) => Presence::Lost,
-            (false, false) => Presence::Away,
+            (true, _) => Presence::Survived,
+            (false, true) => Presence::DroppedOut,
+            (false, false) => Presence::NotInvited,
         };
         match out.last_mut() {
             Some(last) if last.presence == presence => last.to = round + 1,

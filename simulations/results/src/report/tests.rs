@@ -98,7 +98,7 @@ fn point(round: u32, right: Option<(f64, f64)>, test_log_loss: f64) -> CurvePoin
 }
 
 /// Returns the example summary for a network that predicts numbers.
-pub(crate) fn of_numbers() -> Summary {
+pub(crate) fn regression_example() -> Summary {
     let silos = BTreeMap::from([("a".into(), 0.7), ("b".into(), 3.0), ("c".into(), 0.9)]);
     Summary {
         test_auc: None,
@@ -115,9 +115,9 @@ pub(crate) fn of_numbers() -> Summary {
     }
 }
 
-fn record() -> Record {
+fn record() -> JobLog {
     let (late, reason) = (vec!["b".to_owned(), "c".to_owned()], "too few & late".to_owned());
-    Record {
+    JobLog {
         unmasked: false,
         rounds: Vec::new(),
         aborts: vec![AbortEntry {
@@ -132,7 +132,7 @@ fn record() -> Record {
         agencies: Vec::new(),
         accusations: Vec::new(),
         end: None,
-        until: String::new(),
+        last_entry_at: String::new(),
         head: Head::default(),
     }
 }
@@ -225,7 +225,7 @@ fn the_page_is_self_contained_and_safe() {
 
 #[test]
 fn numbers_that_are_learned_have_an_error_and_nothing_that_is_right() {
-    let page = page(&of_numbers(), &record());
+    let page = page(&regression_example(), &record());
     for text in [
         "test mean squared error of the shared model",
         "falls from 9.000 to 0.500",
@@ -267,7 +267,7 @@ fn of_a_part_of_the_agencies_the_page_says_what_is_true() {
     // `b` is asked again in round 4, and lost again.
     some.survivors.iter_mut().skip(2).for_each(|round| round.retain(|name| name != "b"));
     some.dropped.insert(4, vec!["b".to_owned()]);
-    let open = Record { unmasked: true, aborts: Vec::new(), ..record() };
+    let open = JobLog { unmasked: true, aborts: Vec::new(), ..record() };
     let lossy = page(&some, &open);
     assert!(lossy.contains("round 2; the round was finished without it. It is in no later sum."));
     for never in [least, "did not come back", "Secure aggregation hid"] {

@@ -3,7 +3,7 @@
 //! Files are written to a staging folder and moved into place when complete. An earlier run's files are removed once
 //! the next run has its tables. The user's own files are never overwritten or deleted.
 
-mod earlier;
+mod legacy;
 mod written;
 
 use std::fs::{self, File, TryLockError};
@@ -14,7 +14,7 @@ use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::data::DataDir;
 
 use crate::finish;
-pub use written::{Contents, Written};
+pub use written::{Contents, WrittenFiles};
 use written::{Hashes, hashes};
 
 /// The internal subfolder of a results folder, which holds the lists of written files and the staging folder.
@@ -33,7 +33,7 @@ const ASSETS: &str = "assets";
 #[derive(Debug)]
 pub struct RunFolder {
     root: PathBuf,
-    written: Written,
+    written: WrittenFiles,
     /// The operating system releases the lock however the process ends.
     _lock: File,
 }
@@ -44,18 +44,17 @@ impl RunFolder {
     /// # Errors
     /// If another run is writing into it, or from the file system.
     pub fn open(root: &Path) -> Result<Self, SimulationError> {
-        let written = Written::by("run", root)?;
+        let written = WrittenFiles::open("run", root)?;
         let list = written.list();
         let lock = File::options().create(true).append(true).open(list);
         let lock = lock.map_err(SimulationError::io(list))?;
         // On file systems without locks, the user must avoid concurrent runs.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-            let problem =
-                "another run is writing into this folder: wait for it to end, or name another --out";
+            let problem = "another run is writing into this folder: wait for it to end, or name another --out";
             return Err(SimulationError::results(root, problem));
         }
         if lock.metadata().is_ok_and(|list| list.len() == 0) {
-            written.add(&hashes(root, &earlier::names(root)?)?)?;
+            written.add(&hashes(root, &legacy::names(root)?)?)?;
         }
         let folder = Self { root: root.to_owned(), written, _lock: lock };
         // Remove the staged files of a killed run.
@@ -64,7 +63,7 @@ impl RunFolder {
     }
 
     /// Returns the staging folder.
-    pub fn making(&self) -> PathBuf {
+    pub fn staging_dir(&self) -> PathBuf {
         self.root.join(FOLDER).join("new")
     }
 
@@ -90,30 +89,30 @@ impl RunFolder {
     /// # Errors
     /// If a table would replace a user's file or an input. Nothing is removed in that case.
     pub fn begin(&self, made: DataDir, inputs: &[PathBuf]) -> Result<DataDir, SimulationError> {
-        let whole = |path: &Path| path.canonicalize().ok();
-        let inputs: Vec<_> = inputs.iter().filter_map(|path| whole(path)).collect();
-        let reads_tables = whole(made.root()) == whole(&self.root.join(DATA));
+        let absolute = |path: &Path| path.canonicalize().ok();
+        let inputs: Vec<_> = inputs.iter().filter_map(|path| absolute(path)).collect();
+        let reads_tables = absolute(made.root()) == absolute(&self.root.join(DATA));
         let is_read = |name: &String| {
             (reads_tables && Path::new(name).starts_with(DATA))
-                || whole(&self.root.join(name)).is_some_and(|path| inputs.contains(&path))
+                || absolute(&self.root.join(name)).is_some_and(|path| inputs.contains(&path))
         };
-        let new = self.made()?;
-        let others = self.in_the_way_of(&new)?;
-        if let Some(name) = others.keys().find(|name| is_read(name)) {
+        let new = self.staged_hashes()?;
+        let conflicts = self.conflicting_files(&new)?;
+        if let Some(name) = conflicts.keys().find(|name| is_read(name)) {
             let problem = "is a table that this run reads and would replace: name another --out";
             let path = self.root.join(name);
             return Err(SimulationError::Results { path, problem: problem.to_owned() });
         }
-        self.written.check_files(others)?;
+        self.written.check_files(conflicts)?;
         // Remove in reverse alphabetical order, so that `summary.json`, which marks complete results, goes early.
-        for name in self.written.own()?.iter().rev().filter(|name| !is_read(name)) {
+        for name in self.written.unmodified()?.iter().rev().filter(|name| !is_read(name)) {
             self.remove(name)?;
         }
         self.written.clear()?;
-        self.take_in(new, &Hashes::new())?;
-        let place = made.root().strip_prefix(self.making()).map(|place| self.root.join(place));
+        self.move_into_place(new, &Hashes::new())?;
+        let place = made.root().strip_prefix(self.staging_dir()).map(|place| self.root.join(place));
         Ok(match place {
-            Ok(place) => made.moved(place),
+            Ok(place) => made.with_root(place),
             Err(_) => made,
         })
     }
@@ -123,10 +122,10 @@ impl RunFolder {
     /// # Errors
     /// If one would replace a user's file. Nothing is moved in that case.
     pub fn publish(&self) -> Result<(), SimulationError> {
-        let new = self.made()?;
-        let others = self.in_the_way_of(&new)?;
-        self.written.check_files(others.clone())?;
-        self.take_in(new, &others)
+        let new = self.staged_hashes()?;
+        let conflicts = self.conflicting_files(&new)?;
+        self.written.check_files(conflicts.clone())?;
+        self.move_into_place(new, &conflicts)
     }
 
     /// Like [`Self::publish`], but overwrites existing files.
@@ -134,16 +133,16 @@ impl RunFolder {
     /// # Errors
     /// From the file system.
     pub fn replace(&self) -> Result<(), SimulationError> {
-        let new = self.made()?;
-        let others = self.in_the_way_of(&new)?;
-        self.take_in(new, &others)
+        let new = self.staged_hashes()?;
+        let conflicts = self.conflicting_files(&new)?;
+        self.move_into_place(new, &conflicts)
     }
 
     /// Registers a file that was written without staging.
     ///
     /// # Errors
     /// From the file system.
-    pub fn note(&self, name: &str) -> Result<(), SimulationError> {
+    pub fn register_file(&self, name: &str) -> Result<(), SimulationError> {
         self.written.add(&hashes(&self.root, [&name.to_owned()])?)
     }
 
@@ -151,7 +150,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// From the file system.
-    pub fn note_assets(&self, assets: &Assets) -> Result<(), SimulationError> {
+    pub fn record_assets(&self, assets: &Assets) -> Result<(), SimulationError> {
         let note = self.root.join(FOLDER).join(ASSETS);
         match assets.folder().and_then(|folder| folder.canonicalize().ok()) {
             Some(folder) => write_file(&note, folder.as_os_str().as_encoded_bytes()),
@@ -163,25 +162,25 @@ impl RunFolder {
         }
     }
 
-    fn made(&self) -> Result<Hashes, SimulationError> {
-        let making = self.making();
-        hashes(&making, &files(&making, &making)?)
+    fn staged_hashes(&self) -> Result<Hashes, SimulationError> {
+        let staging = self.staging_dir();
+        hashes(&staging, &files(&staging, &staging)?)
     }
 
     /// Returns the existing files that have the names of new ones but other contents.
-    fn in_the_way_of(&self, new: &Hashes) -> Result<Hashes, SimulationError> {
-        let mut there = hashes(&self.root, new.keys())?;
-        there.retain(|name, hash| new.get(name) != Some(hash));
-        Ok(there)
+    fn conflicting_files(&self, new: &Hashes) -> Result<Hashes, SimulationError> {
+        let mut existing = hashes(&self.root, new.keys())?;
+        existing.retain(|name, hash| new.get(name) != Some(hash));
+        Ok(existing)
     }
 
     /// Moves new files into place, overwriting `conflicts`. Other existing files are already identical.
-    fn take_in(&self, mut new: Hashes, others: &Hashes) -> Result<(), SimulationError> {
-        new.retain(|name, _| others.contains_key(name) || !self.root.join(name).exists());
+    fn move_into_place(&self, mut new: Hashes, conflicts: &Hashes) -> Result<(), SimulationError> {
+        new.retain(|name, _| conflicts.contains_key(name) || !self.root.join(name).exists());
         self.written.add(&new)?;
         // `summary.json` comes last.
         for name in new.keys() {
-            let (from, to) = (self.making().join(name), self.root.join(name));
+            let (from, to) = (self.staging_dir().join(name), self.root.join(name));
             make_folder(to.parent().unwrap_or(&self.root))?;
             // A folder may be a link to another disk.
             let moved = fs::rename(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
@@ -204,7 +203,7 @@ impl RunFolder {
 
     fn clean(&self) {
         // The folder may not exist.
-        drop(fs::remove_dir_all(self.making()));
+        drop(fs::remove_dir_all(self.staging_dir()));
     }
 }
 

@@ -19,8 +19,8 @@ fn all(root: &Path) -> BTreeMap<String, String> {
 fn begin(root: &Path, tables: &[(&str, &str)], inputs: &[PathBuf]) -> Result<(), SimulationError> {
     let folder = RunFolder::open(root)?;
     folder.check()?;
-    let of_persons = |data: DataDir| data.of_persons(Some("who".to_owned()));
-    let made = of_persons(DataDir::new(folder.making().join(DATA)));
+    let of_persons = |data: DataDir| data.with_person_column(Some("who".to_owned()));
+    let made = of_persons(DataDir::new(folder.staging_dir().join(DATA)));
     tables.iter().for_each(|(name, text)| write(&made.root().join(name), text));
     let data = folder.begin(made, inputs)?;
     assert_eq!(data, of_persons(DataDir::new(root.join(DATA))));
@@ -31,7 +31,7 @@ fn begin(root: &Path, tables: &[(&str, &str)], inputs: &[PathBuf]) -> Result<(),
 fn end(root: &Path) {
     let folder = RunFolder::open(root).unwrap();
     for name in ["model.safetensors", "summary.json", "run/manifest.json", "run/sums/0007.bin"] {
-        write(&folder.making().join(name), name);
+        write(&folder.staging_dir().join(name), name);
     }
     folder.publish().unwrap();
 }
@@ -99,10 +99,10 @@ fn a_list_reaches_no_file_outside_its_folder() {
     let dir = tempfile::tempdir().unwrap();
     let (root, outside) = (dir.path().join("out"), dir.path().join("thesis"));
     fs::write(&outside, "mine").unwrap();
-    let written = Written::by("run", &root).unwrap();
+    let written = WrittenFiles::open("run", &root).unwrap();
     let names = ["../thesis".to_owned(), outside.to_str().unwrap().to_owned()];
     written.add(&hashes(&root, &names).unwrap()).unwrap();
-    assert!(written.own().unwrap().is_empty());
+    assert!(written.unmodified().unwrap().is_empty());
     begin(&root, &[("test.csv", "1")], &[]).unwrap();
     assert!(outside.exists());
 }

@@ -24,25 +24,29 @@ pub type Contents = BTreeMap<String, Vec<u8>>;
 
 /// The list of files that one command has written.
 #[derive(Debug)]
-pub struct Written {
+pub struct WrittenFiles {
     root: PathBuf,
     list: PathBuf,
 }
 
-impl Written {
+impl WrittenFiles {
     /// Opens the list of `command` in `root`, creating the folder if needed.
-    pub fn by(command: &str, root: &Path) -> Result<Self, SimulationError> {
+    pub fn open(command: &str, root: &Path) -> Result<Self, SimulationError> {
         let folder = root.join(FOLDER);
         make_folder(&folder)?;
         Ok(Self { root: root.to_owned(), list: folder.join(command) })
     }
 
-    /// Like [`Self::by`], for a command with these result files. The JSON document must come first.
+    /// Like [`Self::open`], for a command with these result files. The JSON document must come first.
     ///
     /// # Errors
     /// If one of the files belongs to the user.
-    pub fn results(command: &str, root: &Path, names: &[&str]) -> Result<Self, SimulationError> {
-        let written = Self::by(command, root)?;
+    pub fn open_for_results(
+        command: &str,
+        root: &Path,
+        names: &[&str],
+    ) -> Result<Self, SimulationError> {
+        let written = Self::open(command, root)?;
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let document = names.first().map(|name| root.join(name));
         if !written.list.exists() && document.is_some_and(|path| is_document(&path)) {
@@ -78,21 +82,21 @@ impl Written {
     }
 
     /// Like [`Self::check`], for existing files with known hashes.
-    pub fn check_files(&self, there: Hashes) -> Result<(), SimulationError> {
+    pub fn check_files(&self, existing: Hashes) -> Result<(), SimulationError> {
         // Read the list after hashing the files, because writers list a file before they write it.
         let listed = self.listed()?;
         let problem = "is your own file, or was changed since it was written: move it away, or name another --out";
-        let other = there.into_iter().find(|file| !listed.contains(file));
+        let other = existing.into_iter().find(|file| !listed.contains(file));
         other.map_or(Ok(()), |(name, _)| {
             Err(SimulationError::results(self.root.join(name), problem))
         })
     }
 
     /// The files that are still as they were written.
-    pub fn own(&self) -> Result<Vec<String>, SimulationError> {
+    pub fn unmodified(&self) -> Result<Vec<String>, SimulationError> {
         let listed = self.listed()?;
-        let there = hashes(&self.root, listed.iter().map(|(name, _)| name))?;
-        let own = there.into_iter().filter(|file| listed.contains(file));
+        let existing = hashes(&self.root, listed.iter().map(|(name, _)| name))?;
+        let own = existing.into_iter().filter(|file| listed.contains(file));
         Ok(own.map(|(name, _)| name).collect())
     }
 
@@ -117,8 +121,8 @@ impl Written {
     /// As [`Self::check`], or from the file system.
     pub fn put(&self, files: &Contents) -> Result<(), SimulationError> {
         let new = files.iter().map(|(name, content)| (name.clone(), sha256(content)));
-        let (mut new, there) = (new.collect::<Hashes>(), hashes(&self.root, files.keys())?);
-        new.retain(|name, hash| there.get(name) != Some(hash));
+        let (mut new, existing) = (new.collect::<Hashes>(), hashes(&self.root, files.keys())?);
+        new.retain(|name, hash| existing.get(name) != Some(hash));
         self.check(new.keys())?;
         self.add(&new)?;
         for (name, content) in files.iter().filter(|(name, _)| new.contains_key(*name)) {
@@ -140,16 +144,16 @@ impl Written {
         make: impl FnOnce(&Path) -> Result<T, SimulationError>,
     ) -> Result<(DataDir, T), SimulationError> {
         let folder = self.root.join(FOLDER);
-        let making = tempfile::tempdir_in(&folder).map_err(SimulationError::io(&folder))?;
-        let said = make(making.path())?;
+        let staging = tempfile::tempdir_in(&folder).map_err(SimulationError::io(&folder))?;
+        let result = make(staging.path())?;
         let mut made = Contents::new();
-        for file in files(making.path(), making.path())? {
-            let path = making.path().join(&file);
+        for file in files(staging.path(), staging.path())? {
+            let path = staging.path().join(&file);
             let content = fs::read(&path).map_err(SimulationError::io(&path))?;
             made.insert(format!("{name}/{file}"), content);
         }
         self.put(&made)?;
-        Ok((DataDir::new(self.root.join(name)), said))
+        Ok((DataDir::new(self.root.join(name)), result))
     }
 
     fn listed(&self) -> Result<BTreeSet<(String, String)>, SimulationError> {
@@ -182,12 +186,12 @@ pub fn hashes<'a>(
     folder: &Path,
     names: impl IntoIterator<Item = &'a String>,
 ) -> Result<Hashes, SimulationError> {
-    let there = names.into_iter().filter(|name| folder.join(name).exists());
+    let existing = names.into_iter().filter(|name| folder.join(name).exists());
     let hash = |name: &String| match file_sha256(&folder.join(name)) {
         Ok(hash) => Ok((name.clone(), hash)),
         Err(error) => Err(SimulationError::Settings(error.to_string())),
     };
-    there.map(hash).collect()
+    existing.map(hash).collect()
 }
 
 #[cfg(test)]
@@ -197,7 +201,8 @@ mod tests {
     #[test]
     fn only_what_was_written_and_not_changed_is_replaced() {
         let dir = tempfile::tempdir().unwrap();
-        let (written, path) = (Written::by("sweep", dir.path()).unwrap(), dir.path().join("a.csv"));
+        let (written, path) =
+            (WrittenFiles::open("sweep", dir.path()).unwrap(), dir.path().join("a.csv"));
         let put = |text: &str| written.put(&Contents::from([("a.csv".to_owned(), text.into())]));
         fs::write(&path, "mine").unwrap();
         let error = put("1").unwrap_err().to_string();
@@ -206,19 +211,19 @@ mod tests {
         fs::remove_file(&path).unwrap();
         put("1").unwrap();
         put("2").unwrap();
-        assert_eq!(written.own().unwrap(), ["a.csv"]);
+        assert_eq!(written.unmodified().unwrap(), ["a.csv"]);
         // Under the same name.
         fs::write(&path, "mine").unwrap();
-        assert!(put("3").is_err() && written.own().unwrap().is_empty());
+        assert!(put("3").is_err() && written.unmodified().unwrap().is_empty());
         // Writing identical content loses nothing, so it is allowed.
         put("mine").unwrap();
-        assert!(written.own().unwrap().is_empty(), "and it is still somebody's own");
+        assert!(written.unmodified().unwrap().is_empty(), "and it is still somebody's own");
     }
 
     #[test]
     fn tables_replace_those_of_the_same_command_and_no_others() {
         let dir = tempfile::tempdir().unwrap();
-        let written = Written::by("utility", dir.path()).unwrap();
+        let written = WrittenFiles::open("utility", dir.path()).unwrap();
         let put = |text: &str| {
             let make = |folder: &Path| {
                 make_folder(&folder.join("a"))?;
@@ -240,7 +245,9 @@ mod tests {
     #[test]
     fn results_of_version_0_1_0_are_known_without_a_list() {
         let dir = tempfile::tempdir().unwrap();
-        let results = || Written::results("utility", dir.path(), &["utility.json", "utility.md"]);
+        let results = || {
+            WrittenFiles::open_for_results("utility", dir.path(), &["utility.json", "utility.md"])
+        };
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
         write("utility.md", "");
         for own in ["mine", "{}", r#"{ "runs": [1] }"#] {
@@ -251,7 +258,7 @@ mod tests {
         write("utility.json", r#"{ "runs": [{ "key": "1f" }] }"#);
         make_folder(&dir.path().join("data/toy")).unwrap();
         write("data/toy/test.csv", "a");
-        let own = results().unwrap().own().unwrap();
+        let own = results().unwrap().unmodified().unwrap();
         assert_eq!(own, ["data/toy/test.csv", "utility.json", "utility.md"]);
         // The folder now has a list of written files, so a modified result counts as the user's own.
         write("utility.json", r#"{ "runs": [{ "key": "2e" }] }"#);

@@ -54,29 +54,29 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
     let checked = provenance::check(&files, &provenance::verify_release);
     verdict.findings.extend(checked.findings.iter().map(Finding::to_string));
     let count = files.len().saturating_sub(1);
-    verdict.say("files", format!("{count}, each as it was signed, and all about one job"));
+    verdict.record_check("files", format!("{count}, each as it was signed, and all about one job"));
     if let Some(at) = &checked.released_at {
         let text = "by its own word; only a newer release shows later withdrawals of data";
-        verdict.say("released", format!("{at} {text}"));
+        verdict.record_check("released", format!("{at} {text}"));
     }
-    if !checked.same_forms {
+    if !checked.same_documents_version {
         let text = "of another version: what texts say beyond model, job and datasets was NOT checked. The software \
                     that wrote them can do that";
-        verdict.say("forms", text.to_owned());
+        verdict.record_check("forms", text.to_owned());
     }
     // Free the model, which may take gigabytes, before replaying the evidence.
     files.remove(MODEL);
     let stated =
         files.get(card::FILE).and_then(|text| serde_json::from_slice::<ModelCard>(text).ok());
     if let Some(found) = stated.and_then(|card| card.fairness) {
-        verdict.say("groups", found.in_a_line());
+        verdict.record_check("groups", found.summary_line());
     }
     let aggregator = match &checked.lineage {
         Some(stated) => proof::check(request, stated, &mut verdict)?,
         None => None,
     };
     match key::check(&files, request.aggregator_key, aggregator) {
-        Ok(text) => verdict.say("key", text),
+        Ok(text) => verdict.record_check("key", text),
         Err(problem) => verdict.findings.push(problem),
     }
     verdict.lineage = checked.lineage;
@@ -85,7 +85,7 @@ pub fn verify(request: &Request<'_>) -> Result<Verdict, SimulationError> {
 
 /// Git's files, which are ignored at the top level only. OpenSSF model signing ignores the same names: see
 /// `ignore_git_paths` in `model_signing.hashing`.
-const OF_GIT: [&str; 4] = [".git", ".gitattributes", ".github", ".gitignore"];
+const GIT_FILES: [&str; 4] = [".git", ".gitattributes", ".github", ".gitignore"];
 
 /// All files of the folder, but for git's own. A release has no folders in it, and no links.
 fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, SimulationError> {
@@ -93,7 +93,7 @@ fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, 
     for entry in std::fs::read_dir(dir).map_err(SimulationError::io(dir))? {
         let entry = entry.map_err(SimulationError::io(dir))?;
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-        if OF_GIT.contains(&name.as_str()) {
+        if GIT_FILES.contains(&name.as_str()) {
             continue;
         }
         if entry.file_type().map_err(SimulationError::io(&path))?.is_file() {
@@ -108,12 +108,12 @@ fn read(dir: &Path, verdict: &mut Verdict) -> Result<BTreeMap<String, Vec<u8>>, 
 }
 
 impl Verdict {
-    fn say(&mut self, what: &'static str, text: String) {
+    fn record_check(&mut self, what: &'static str, text: String) {
         self.checked.push((what, text));
     }
 
     /// Records a verification failure as a finding, and propagates any other error.
-    fn unless_refused<T>(
+    fn record_refusal<T>(
         &mut self,
         result: Result<T, SimulationError>,
     ) -> Result<Option<T>, SimulationError> {

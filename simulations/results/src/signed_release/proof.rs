@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use tributary_evidence::replay::Replay;
-use tributary_evidence::{silent, sources};
+use tributary_evidence::{agencies_without_statement, sources};
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 use tributary_model_files::card::first_difference;
@@ -29,11 +29,14 @@ pub fn check(
     for run in request.evidence {
         let run = RunDir::find(run)?;
         let shown = run.root().display();
-        let replayed = Replay::of(&run).map_err(SimulationError::from);
-        let Some(replayed) = verdict.unless_refused(replayed)? else { continue };
+        let replayed = Replay::verify(&run).map_err(SimulationError::from);
+        let Some(replayed) = verdict.record_refusal(replayed)? else { continue };
         let hash = replayed.job.hash().to_string();
-        let Some((job, before)) = stated.line().find(|(job, _)| job.job_hash == hash) else {
-            let text = format!("{LINEAGE}: belongs to another job, not that of the evidence in {shown}");
+        let Some((job, before)) =
+            stated.jobs_with_predecessors().find(|(job, _)| job.job_hash == hash)
+        else {
+            let text =
+                format!("{LINEAGE}: belongs to another job, not that of the evidence in {shown}");
             verdict.findings.push(text);
             continue;
         };
@@ -50,12 +53,12 @@ pub fn check(
             model_and_card(request.dir, &replayed, verdict)?;
         }
         recompute((job, before), &run, &replayed, verdict)?;
-        verdict.say("evidence", format!("{shown}: {what} computed again"));
+        verdict.record_check("evidence", format!("{shown}: {what} computed again"));
         proven.insert(hash);
     }
     for job in stated.jobs().filter(|job| !proven.contains(&job.job_hash)) {
         let text = "its part of the lineage is vouched for only by the release's signer";
-        verdict.say("evidence", format!("none given of job {}: {text}", job.job));
+        verdict.record_check("evidence", format!("none given of job {}: {text}", job.job));
     }
     Ok(aggregator)
 }
@@ -67,10 +70,10 @@ fn model_and_card(
 ) -> Result<(), SimulationError> {
     let (model, page) = (dir.join(MODEL), dir.join(card::FILE));
     if model.is_file() {
-        verdict.unless_refused(verify::check_model(&model, replayed))?;
+        verdict.record_refusal(verify::check_model(&model, replayed))?;
     }
     if page.is_file() {
-        verdict.unless_refused(card::check_figures(&page, replayed))?;
+        verdict.record_refusal(card::check_figures(&page, replayed))?;
     }
     Ok(())
 }
@@ -86,16 +89,16 @@ fn recompute(
         let earlier = earlier.to_vec();
         Lineage { earlier, ..from.clone() }
     });
-    let Some(derived) = verdict.unless_refused(lineage::build(run, replayed, from))? else {
+    let Some(derived) = verdict.record_refusal(lineage::build(run, replayed, from))? else {
         return Ok(());
     };
     let mut derived = derived.into_released();
     derived.earlier.clone_from(&stated.earlier);
     for used in &mut derived.datasets {
-        let said = stated.datasets.iter().find(|said| said.agency == used.agency);
-        let said = said.and_then(|said| said.withdrawn.clone());
+        let claimed = stated.datasets.iter().find(|claimed| claimed.agency == used.agency);
+        let claimed = claimed.and_then(|claimed| claimed.withdrawn.clone());
         if let Some(day) =
-            used.withdrawn.as_ref().filter(|_| used.rounds > 0 && used.withdrawn > said)
+            used.withdrawn.as_ref().filter(|_| used.rounds > 0 && used.withdrawn > claimed)
         {
             verdict.findings.push(format!(
                 "{LINEAGE}: does not say that data in the model were withdrawn on {day}: it is older than that, or \
@@ -103,18 +106,17 @@ fn recompute(
             ));
         }
         // The release may be newer than the evidence.
-        used.withdrawn = said;
+        used.withdrawn = claimed;
     }
     let json = |lineage: &Lineage| serde_json::to_value(lineage).unwrap_or_default();
     if let Some(place) = first_difference(&json(stated), &json(&derived), "") {
-        let text =
-            format!("{LINEAGE}: {place} of job {} does not match the evidence", stated.job);
+        let text = format!("{LINEAGE}: {place} of job {} does not match the evidence", stated.job);
         verdict.findings.push(text);
     }
-    let silent = silent(replayed, &sources(run, replayed)?);
+    let silent = agencies_without_statement(replayed, &sources(run, replayed)?);
     if !silent.is_empty() {
         let text = "their software is older, or their statements were left out: then these are in their audit logs";
-        verdict.say("sources", format!("none of {}: {text}", silent.join(", ")));
+        verdict.record_check("sources", format!("none of {}: {text}", silent.join(", ")));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_analysis::effects::Effects;
 use tributary_federation::conditions::canaries::Exposure;
-use tributary_federation::error::{SimulationError, json, read_text, write_file};
+use tributary_federation::error::{SimulationError, read_text, to_json_bytes, write_file};
 use tributary_federation::tables::own_tables::TableFormat;
 use tributary_job::EvaluationPoint;
 use tributary_job::evaluation::{
@@ -19,7 +19,7 @@ use tributary_job::evaluation::{
 };
 use tributary_model_files::card::{Fairness, calibration};
 
-use crate::summary::trend::{Circumstances, Ending};
+use crate::summary::trend::{Convergence, RunProperties};
 
 /// Name of the file in a results folder.
 pub const FILE: &str = "summary.json";
@@ -88,7 +88,7 @@ pub struct Summary {
     pub evaluations: Vec<EvaluationPoint>,
     /// How the released model was chosen; absent unless the job evaluates during training.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub released: Option<Released>,
+    pub released: Option<ReleasedModelChoice>,
     /// The fairness results; absent if the job requests none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fairness: Option<Fairness>,
@@ -113,8 +113,8 @@ pub struct Summary {
     /// Loss of each single-agency baseline.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silo_test_log_loss: BTreeMap<String, f64>,
-    /// Test value of [`Self::measure`] for federated boosted trees with the same agencies and privacy guarantee; absent
-    /// unless requested.
+    /// Test value of [`Self::metric_name`] for federated boosted trees with the same agencies and privacy guarantee;
+    /// absent unless requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trees: Option<f64>,
     /// The baselines trained on the pooled records.
@@ -195,14 +195,14 @@ pub struct Summary {
 pub struct Models {
     /// The model with the lowest validation loss.
     pub best: String,
-    /// Test quality of each, by [`Summary::measure`].
+    /// Test quality of each, by [`Summary::metric_name`].
     pub tried: BTreeMap<String, f64>,
 }
 
 /// How the released model was chosen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Released {
+pub struct ReleasedModelChoice {
     /// Training rounds that it has seen.
     pub trained: u32,
     /// The evaluation (counted from 0) that measured it; absent if none did.
@@ -313,13 +313,13 @@ impl Summary {
     /// # Errors
     /// From the file system.
     pub fn write(&self, path: &Path) -> Result<(), SimulationError> {
-        write_file(path, &json(self)?)
+        write_file(path, &to_json_bytes(self)?)
     }
 
     /// Returns the name of the primary metric: `AUC` for binary labels, `concordance` for times to an event,
     /// [`R_SQUARED`] for a numeric label, [`EXPLAINED_DEVIANCE`] for a count, [`SQUARED_ERROR`] for predicted numeric
     /// features, and otherwise `accuracy`.
-    pub fn measure(&self) -> &'static str {
+    pub fn metric_name(&self) -> &'static str {
         if let Some(amounts) = &self.amounts {
             return if amounts.counts { EXPLAINED_DEVIANCE } else { R_SQUARED };
         }
@@ -332,7 +332,7 @@ impl Summary {
     }
 
     /// Returns the name of the loss in [`Self::test_log_loss`].
-    pub fn loss(&self) -> &'static str {
+    pub fn loss_name(&self) -> &'static str {
         match &self.amounts {
             Some(amounts) if amounts.counts => "mean Poisson deviance",
             Some(_) => "mean squared error",
@@ -342,12 +342,12 @@ impl Summary {
 
     /// Returns whether lower values of the primary metric are better.
     pub fn less_is_better(&self) -> bool {
-        self.measure() == SQUARED_ERROR
+        self.metric_name() == SQUARED_ERROR
     }
 
     /// Returns by how much `value` is better than `baseline` in the primary metric; negative if it is worse.
-    pub fn gain(&self, of: f64, over: f64) -> f64 {
-        if self.less_is_better() { over - of } else { of - over }
+    pub fn gain(&self, value: f64, baseline: f64) -> f64 {
+        if self.less_is_better() { baseline - value } else { value - baseline }
     }
 
     /// Returns the federated model's primary metric.
@@ -386,13 +386,13 @@ impl Summary {
     }
 
     /// Whether the model was still learning when training ended.
-    pub fn ending(&self) -> Ending {
-        let run = Circumstances {
+    pub fn convergence(&self) -> Convergence {
+        let run = RunProperties {
             stopped_early: self.released.as_ref().is_some_and(|released| released.stopped_early),
             has_default_training: self.default_training,
             is_private: self.epsilon.is_some(),
         };
-        Ending::from_run(&self.learning_curve, run)
+        Convergence::from_run(&self.learning_curve, run)
     }
 
     /// How many of the first [`Self::remarks`] warn that the model is miscalibrated or worse than a constant.
@@ -408,7 +408,7 @@ impl Summary {
 }
 
 impl CurvePoint {
-    /// Returns the value of [`Summary::measure`] at this point.
+    /// Returns the value of [`Summary::metric_name`] at this point.
     pub fn quality(&self) -> f64 {
         let measured = self.test_explained.or(self.test_auc).or(self.test_accuracy);
         measured.unwrap_or(self.test_log_loss)
@@ -417,7 +417,7 @@ impl CurvePoint {
 
 impl RoundMillis {
     /// Computes nearest-rank quantiles of the durations, or zeros if there are none.
-    pub fn of(mut millis: Vec<f64>) -> Self {
+    pub fn from_durations(mut millis: Vec<f64>) -> Self {
         millis.sort_by(f64::total_cmp);
         let rank = |share: f64| {
             let at = (share * millis.len() as f64).ceil() as usize;
@@ -433,10 +433,10 @@ mod tests {
 
     #[test]
     fn quantiles_are_nearest_ranks() {
-        let of = |n: u32| RoundMillis::of((1..=n).rev().map(f64::from).collect());
-        assert_eq!(of(0), RoundMillis { median: 0.0, p95: 0.0 });
-        assert_eq!(of(1), RoundMillis { median: 1.0, p95: 1.0 });
-        assert_eq!(of(100), RoundMillis { median: 50.0, p95: 95.0 });
+        let value = |n: u32| RoundMillis::from_durations((1..=n).rev().map(f64::from).collect());
+        assert_eq!(value(0), RoundMillis { median: 0.0, p95: 0.0 });
+        assert_eq!(value(1), RoundMillis { median: 1.0, p95: 1.0 });
+        assert_eq!(value(100), RoundMillis { median: 50.0, p95: 95.0 });
     }
 
     #[test]

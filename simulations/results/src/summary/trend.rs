@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use crate::summary::CurvePoint;
 
 /// Minimum number of measurements. With five, one ordering in 120 is monotone by chance.
-const FEWEST: usize = 5;
+const MIN_POINTS: usize = 5;
 /// Significance level of the trend test.
-const LEVEL: f64 = 0.01;
+const SIGNIFICANCE: f64 = 0.01;
 /// Smallest improvement worth more rounds: relative for the loss, and absolute for AUC, accuracy or explained variance.
-const WORTH: f64 = 0.005;
+const MIN_GAIN: f64 = 0.005;
 /// The higher threshold for a run with default hyperparameters.
-const WORTH_WITH_DEFAULTS: f64 = 0.01;
+const MIN_GAIN_WITH_DEFAULTS: f64 = 0.01;
 
 /// The properties of a run, besides its learning curve, that determine whether more training would help.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Circumstances {
+pub struct RunProperties {
     /// Whether evaluations on the agencies' own held-out records ended it.
     pub stopped_early: bool,
     /// Whether its rounds and its learning rate are at least the defaults.
@@ -29,9 +29,9 @@ pub struct Circumstances {
 
 /// How training ended.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Ending {
+pub enum Convergence {
     /// Neither the loss nor the quality shows a significant trend.
-    Settled,
+    Converged,
     /// The loss or the quality improved by this much in the second half of training.
     StillLearning(Gain),
     /// There are too few measurements to tell.
@@ -47,51 +47,53 @@ pub enum Gain {
     Quality(f64),
 }
 
-impl Ending {
+impl Convergence {
     /// Assesses the convergence of a run. With noise the curve rises to the end whatever the number of rounds, because
     /// each round spends more of the budget; the default rounds already weigh that against the noise that more rounds
     /// would need.
-    pub fn from_run(curve: &[CurvePoint], run: Circumstances) -> Self {
+    pub fn from_run(curve: &[CurvePoint], run: RunProperties) -> Self {
         match run {
-            Circumstances { stopped_early: true, .. }
-            | Circumstances { has_default_training: true, is_private: true, .. } => Self::Settled,
+            RunProperties { stopped_early: true, .. }
+            | RunProperties { has_default_training: true, is_private: true, .. } => Self::Converged,
             // The loss of a nearly perfect model keeps falling by large shares of almost nothing.
-            Circumstances { has_default_training: true, .. } => {
-                Self::with_thresholds(curve, f64::INFINITY, WORTH_WITH_DEFAULTS)
+            RunProperties { has_default_training: true, .. } => {
+                Self::with_thresholds(curve, f64::INFINITY, MIN_GAIN_WITH_DEFAULTS)
             }
-            _ => Self::of(curve),
+            _ => Self::from_curve(curve),
         }
     }
 
     /// Assesses a learning curve by its second half, or at least its last five points.
-    pub fn of(curve: &[CurvePoint]) -> Self {
-        Self::with_thresholds(curve, WORTH, WORTH)
+    pub fn from_curve(curve: &[CurvePoint]) -> Self {
+        Self::with_thresholds(curve, MIN_GAIN, MIN_GAIN)
     }
 
     fn with_thresholds(curve: &[CurvePoint], min_loss_share: f64, min_gain: f64) -> Self {
         let last = curve.last().map_or(0, |point| point.round);
-        let late = curve.iter().filter(|point| point.round > last / 2).count().max(FEWEST);
+        let late = curve.iter().filter(|point| point.round > last / 2).count().max(MIN_POINTS);
         let Some(points) = curve.len().checked_sub(late).and_then(|from| curve.get(from..)) else {
             return Self::Unknown;
         };
         let losses: Vec<_> = points.iter().map(|p| (p.round, -p.test_log_loss)).collect();
         let end = points.last().map_or(1.0, |last| last.test_log_loss);
-        let fall =
-            rise(&losses).map(|fall| fall / (end + fall)).filter(|part| *part >= min_loss_share);
-        let told =
+        let fall = significant_rise(&losses)
+            .map(|fall| fall / (end + fall))
+            .filter(|part| *part >= min_loss_share);
+        let metric =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
         // A squared error is the loss itself.
-        let told: Option<Vec<_>> = points.iter().map(told).collect();
-        let quality = told.and_then(|told| rise(&told)).filter(|gain| *gain >= min_gain);
+        let metric: Option<Vec<_>> = points.iter().map(metric).collect();
+        let quality =
+            metric.and_then(|metric| significant_rise(&metric)).filter(|gain| *gain >= min_gain);
         let gain = fall.map(Gain::Loss).or(quality.map(Gain::Quality));
-        gain.map_or(Self::Settled, Self::StillLearning)
+        gain.map_or(Self::Converged, Self::StillLearning)
     }
 }
 
 /// Returns the total increase of `values` if the Mann-Kendall test finds a significant upward trend (Mann 1945, Kendall
 /// 1975). The size comes from the median pairwise slope (Sen 1968), which is robust to outliers. If a curve approaches
 /// its limit as `1 / rounds`, the same amount remains to be gained.
-fn rise(values: &[(u32, f64)]) -> Option<f64> {
+fn significant_rise(values: &[(u32, f64)]) -> Option<f64> {
     let (mut falls, mut slopes) = (0, Vec::new());
     for (at, (round, one)) in values.iter().enumerate() {
         for (later, other) in values.iter().skip(at + 1) {
@@ -102,23 +104,23 @@ fn rise(values: &[(u32, f64)]) -> Option<f64> {
     slopes.sort_by(f64::total_cmp);
     let rounds = values.last()?.0.saturating_sub(values.first()?.0);
     let slope = slopes.get(slopes.len() / 2)?;
-    (chance(values.len(), falls) <= LEVEL).then_some(slope * f64::from(rounds))
+    (kendall_p_value(values.len(), falls) <= SIGNIFICANCE).then_some(slope * f64::from(rounds))
 }
 
 /// Returns the fraction of permutations of `values` distinct values with at most `inversions` inversions.
-fn chance(values: usize, wrong: usize) -> f64 {
+fn kendall_p_value(values: usize, inversions: usize) -> f64 {
     // Build the distribution of inversion counts by inserting each value at a uniformly random position.
-    let mut likely = BTreeMap::from([(0, 1.0)]);
+    let mut distribution = BTreeMap::from([(0, 1.0)]);
     for before in 1..values {
         let mut next = BTreeMap::new();
-        for (wrong, share) in &likely {
+        for (inversions, share) in &distribution {
             for more in 0..=before {
-                *next.entry(wrong + more).or_insert(0.0) += share / (before + 1) as f64;
+                *next.entry(inversions + more).or_insert(0.0) += share / (before + 1) as f64;
             }
         }
-        likely = next;
+        distribution = next;
     }
-    likely.range(..=wrong).map(|(_, share)| share).sum()
+    distribution.range(..=inversions).map(|(_, share)| share).sum()
 }
 
 #[cfg(test)]
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
 
     /// A curve that is measured after every second round.
-    fn ending(loss: impl Fn(f64) -> f64) -> Ending {
+    fn ending(loss: impl Fn(f64) -> f64) -> Convergence {
         let point = |round: u32| CurvePoint {
             round,
             test_auc: None,
@@ -134,7 +136,7 @@ mod tests {
             test_explained: None,
             test_log_loss: loss(f64::from(round)),
         };
-        Ending::of(&(1..=20).map(|at| point(at * 2)).collect::<Vec<_>>())
+        Convergence::from_curve(&(1..=20).map(|at| point(at * 2)).collect::<Vec<_>>())
     }
 
     /// The table of Kendall 1975 for 5 and 10 values.
@@ -143,7 +145,7 @@ mod tests {
         for (values, rises, expected) in
             [(5, 0, 1.0 / 120.0), (5, 1, 0.042), (5, 10, 1.0), (10, 12, 0.036), (10, 22, 0.5)]
         {
-            let found = chance(values, rises);
+            let found = kendall_p_value(values, rises);
             assert!((found - expected).abs() < 5e-4, "{values} {rises} {found}");
         }
     }
@@ -152,18 +154,18 @@ mod tests {
     fn a_loss_that_falls_through_its_noise_is_told_from_one_that_scatters() {
         // Noise that varies between rounds but has no trend.
         let noise = |round: f64| 0.01 * ((round * 0.618_034).fract() - 0.5);
-        assert_eq!(ending(|round| 0.5 + noise(round)), Ending::Settled);
+        assert_eq!(ending(|round| 0.5 + noise(round)), Convergence::Converged);
         // The loss still falls substantially in the second half of training.
-        let Ending::StillLearning(Gain::Loss(part)) =
+        let Convergence::StillLearning(Gain::Loss(part)) =
             ending(|round| 0.5 + 2.0 / round + noise(round))
         else {
             panic!("it falls")
         };
         assert!((0.05..0.15).contains(&part), "{part}");
         // The loss keeps falling, but only negligibly.
-        assert_eq!(ending(|round| 0.5 + 0.01 / round), Ending::Settled);
-        assert_eq!(ending(|round| 0.5 + round), Ending::Settled);
-        assert_eq!(Ending::of(&[]), Ending::Unknown);
+        assert_eq!(ending(|round| 0.5 + 0.01 / round), Convergence::Converged);
+        assert_eq!(ending(|round| 0.5 + round), Convergence::Converged);
+        assert_eq!(Convergence::from_curve(&[]), Convergence::Unknown);
     }
 
     #[test]
@@ -176,8 +178,9 @@ mod tests {
                 test_explained: None,
                 test_log_loss: 0.4 - 0.002 * f64::from(round),
             };
-            let run = Circumstances { stopped_early: false, has_default_training, is_private };
-            Ending::from_run(&(1..=20).map(point).collect::<Vec<_>>(), run) != Ending::Settled
+            let run = RunProperties { stopped_early: false, has_default_training, is_private };
+            Convergence::from_run(&(1..=20).map(point).collect::<Vec<_>>(), run)
+                != Convergence::Converged
         };
         assert!(ending(0.0002, false, false) && ending(0.0002, false, true));
         assert!(!ending(0.0002, true, false) && ending(0.003, true, false));
@@ -195,12 +198,13 @@ mod tests {
                 test_explained: None,
                 test_log_loss: 0.205,
             };
-            Ending::of(&(1..=20).map(|at| point(at * 2)).collect::<Vec<_>>())
+            Convergence::from_curve(&(1..=20).map(|at| point(at * 2)).collect::<Vec<_>>())
         };
-        let Ending::StillLearning(Gain::Quality(gain)) = of(|round| 0.72 + 0.002 * round) else {
+        let Convergence::StillLearning(Gain::Quality(gain)) = of(|round| 0.72 + 0.002 * round)
+        else {
             panic!("it rises")
         };
         assert!((0.03..0.04).contains(&gain), "{gain}");
-        assert_eq!(of(|round| 0.8 - 0.01 / round), Ending::Settled);
+        assert_eq!(of(|round| 0.8 - 0.01 / round), Convergence::Converged);
     }
 }

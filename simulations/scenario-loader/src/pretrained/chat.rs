@@ -65,8 +65,8 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
         return Ok(());
     }
     let prompt = text.get("prompt").and_then(Value::as_str);
-    let prompt = prompt
-        .ok_or("data.text.chat: a template needs a question: set it in data.text.prompt")?;
+    let prompt =
+        prompt.ok_or("data.text.chat: a template needs a question: set it in data.text.prompt")?;
     let prompt = match Template::from_folder(folder)? {
         Some(template) => {
             let gaps = gaps(&template, &[User, Assistant]).map_err(about_template)?;

@@ -57,7 +57,7 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
 
 /// Sets the default trainable parameters: adapters on the last block, which take a few seconds per round, or only the
 /// head if there is noise. With 2,700 texts at epsilon 4, this choice gains 0.1 AUC (`accuracy.md`).
-pub(super) fn usual_adapters(section: &mut Table, is_private: bool) {
+pub(super) fn set_default_adapters(section: &mut Table, is_private: bool) {
     let usual = || Table::from_iter([("layers".to_owned(), i64::from(!is_private).into())]).into();
     section.entry("lora").or_insert_with(usual);
 }
@@ -77,19 +77,19 @@ pub(super) fn describe(
     let file = model.folder.join(WEIGHTS);
     let sha256 = file_sha256(&file).map_err(|error| error.to_string())?;
     let bytes = file.metadata().map_err(|error| format!("{}: {error}", file.display()))?.len();
-    for (own, theirs) in SIZES {
-        let size = theirs.iter().find_map(|field| config.get(*field)?.as_i64());
-        let size = size.ok_or_else(|| format!("its {} is missing", theirs[0]))?;
+    for (own, config_keys) in SIZES {
+        let size = config_keys.iter().find_map(|field| config.get(*field)?.as_i64());
+        let size = size.ok_or_else(|| format!("its {} is missing", config_keys[0]))?;
         let skipped = if own == "positions" { i64::from(kind.skipped_positions()) } else { 0 };
         match section.get(own).and_then(Value::as_integer) {
-            Some(said) if said != size - skipped => {
+            Some(stated) if stated != size - skipped => {
                 let size = size - skipped;
-                return Err(format!("model.{own} is {said}, and this base has {size}"));
+                return Err(format!("model.{own} is {stated}, and this base has {size}"));
             }
             _ => section.insert(own.into(), (size - skipped).into()),
         };
     }
-    super::adapters(section, super::RANK[0])?;
+    super::fill_lora_defaults(section, super::DEFAULT_RANKS[0])?;
     section.insert("family".into(), "encoder".into());
     section.insert("base".into(), sha256.into());
     let written = |value: Result<Value, toml::ser::Error>| value.map_err(|error| error.to_string());

@@ -26,24 +26,24 @@ use tributary_job::family::transformers::Task;
 use tributary_federation::error::{SimulationError, read_text};
 
 /// Default context length in tokens.
-const CONTEXT: u32 = 256;
+const DEFAULT_CONTEXT: u32 = 256;
 
 /// Default context length for conversations, which have several turns and often a system prompt.
 const CONVERSATION_CONTEXT: u32 = 512;
 
 /// Default adapter rank: in general, and for a decoder trained with noise, whose norm grows with the number of trained
 /// parameters.
-const RANK: [i64; 2] = [8, 1];
+const DEFAULT_RANKS: [i64; 2] = [8, 1];
 
 /// A job whose base model has been resolved.
 #[derive(Debug)]
-pub struct Found {
+pub struct ResolvedJob {
     /// The whole job, in TOML.
     pub text: String,
     /// The folder with the base's files.
     pub folder: PathBuf,
     /// A description of the base model.
-    pub told: String,
+    pub description: String,
 }
 
 /// Resolves a job's base model, downloading it if necessary, and completes the job's text. Returns `None` if the job
@@ -51,16 +51,19 @@ pub struct Found {
 ///
 /// # Errors
 /// If the model is unavailable or unsupported. The message gives the remedy.
-pub fn find(job: &Path, tell: &mut dyn FnMut(&str)) -> Result<Option<Found>, SimulationError> {
+pub fn find(
+    job: &Path,
+    on_note: &mut dyn FnMut(&str),
+) -> Result<Option<ResolvedJob>, SimulationError> {
     let text = read_text(job)?;
     let refuse = |problem: String| SimulationError::Job { path: job.to_owned(), problem };
     // The job parser reports syntax errors later.
     let Ok(mut table) = toml::from_str::<Table>(&text) else { return Ok(None) };
     let beside = job.parent().unwrap_or(Path::new("."));
     if let Some(base) = network::base(&table) {
-        let folder = network::folder(&base, beside, tell).map_err(refuse)?;
-        let told = format!("{}: the network's initial weights", base.name);
-        return Ok(Some(Found { text, folder, told }));
+        let folder = network::folder(&base, beside, on_note).map_err(refuse)?;
+        let description = format!("{}: the network's initial weights", base.name);
+        return Ok(Some(ResolvedJob { text, folder, description }));
     }
     let Some(name) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
     let folder = beside.join(&name);
@@ -75,12 +78,17 @@ pub fn find(job: &Path, tell: &mut dyn FnMut(&str)) -> Result<Option<Found>, Sim
         }
         Ok(())
     };
-    let found = tributary_hub_client::find((&wanted, revision), &store(), &is_known, tell);
+    let found =
+        tributary_hub_client::find((&wanted, revision), &cache_folder(), &is_known, on_note);
     let model = found.map_err(|error| refuse(format!("model.base: {error}")))?;
-    let told = complete(&mut table, &model, &wanted, &inspector, tell)
+    let description = complete(&mut table, &model, &wanted, &inspector, on_note)
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
     let text = toml::to_string(&table).map_err(|error| refuse(error.to_string()))?;
-    Ok(Some(Found { text, folder: model.folder, told: format!("{name}: {told}") }))
+    Ok(Some(ResolvedJob {
+        text,
+        folder: model.folder,
+        description: format!("{name}: {description}"),
+    }))
 }
 
 /// Reads the values that an earlier `simulate pin` wrote to the job's `model` section.
@@ -107,9 +115,9 @@ fn check_pinned(pinned: &[PublicFile], found: &[PublicFile], folder: &Path) -> R
 ///
 /// # Errors
 /// If the base is unavailable.
-pub fn folder_of(base: BaseFiles<'_>) -> Result<PathBuf, String> {
+pub fn base_folder(base: BaseFiles<'_>) -> Result<PathBuf, String> {
     let base = (base.name.as_str(), base.revision.as_deref());
-    let found = tributary_hub_client::find(base, &store(), &|_| Ok(()), &mut |text| {
+    let found = tributary_hub_client::find(base, &cache_folder(), &|_| Ok(()), &mut |text| {
         eprintln!("note: {text}")
     });
     found.map(|model| model.folder).map_err(|error| error.to_string())
@@ -123,7 +131,7 @@ fn name_of_base(job: &Table) -> Option<&str> {
 }
 
 /// Returns the cache folder for downloaded models.
-fn store() -> PathBuf {
+fn cache_folder() -> PathBuf {
     let named = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let cache = named("XDG_CACHE_HOME").or_else(|| Some(named("HOME")?.join(".cache")));
     cache.unwrap_or_else(std::env::temp_dir).join("tributary").join("models")
@@ -135,10 +143,10 @@ fn complete(
     model: &Model,
     name: &str,
     inspector: &transformers::Inspector,
-    tell: &mut dyn FnMut(&str),
+    on_note: &mut dyn FnMut(&str),
 ) -> Result<String, String> {
-    let said = |error: HubError| error.to_string();
-    let config = read_json(&model.folder.join(CONFIG)).map_err(said)?;
+    let to_message = |error: HubError| error.to_string();
+    let config = read_json(&model.folder.join(CONFIG)).map_err(to_message)?;
     let mode = job.get("privacy").and_then(|privacy| privacy.get("mode")?.as_str());
     let is_private = mode.is_some_and(|mode| mode != "none");
     let text = job.get("data").and_then(|data| data.get("text"));
@@ -146,17 +154,18 @@ fn complete(
     let section = job.get_mut("model").and_then(Value::as_table_mut).ok_or("is in no section")?;
     let is_pinned = section.contains_key("resolved");
     let mut base = None;
-    let told = match encoder::kind(&config) {
+    let description = match encoder::kind(&config) {
         _ if inspector.is_needed(&config) => {
-            let (pinned, told) = inspector.complete(section, model, (&config, name), is_private)?;
+            let (pinned, description) =
+                inspector.complete(section, model, (&config, name), is_private)?;
             base = Some(pinned);
-            told
+            description
         }
         Some(kind) => {
             if are_pairs {
                 section.entry("pairs").or_insert(true.into());
             }
-            encoder::usual_adapters(section, is_private && !are_pairs);
+            encoder::set_default_adapters(section, is_private && !are_pairs);
             encoder::describe(section, model, (kind, &config), name)?
         }
         None => decoder(section, model, (&config, name), is_private)?,
@@ -164,7 +173,7 @@ fn complete(
     let task = base.as_ref().map(|base| base.architecture.task);
     if task == Some(Task::ImageClassification) {
         choose_optimiser(job);
-        return Ok(told);
+        return Ok(description);
     }
     // An encoder may have fewer usable positions than its embedding table.
     let positions = base.as_ref().map(transformers::max_context);
@@ -177,7 +186,7 @@ fn complete(
     let text =
         data.as_table_mut().and_then(|data| data.get_mut("text")).and_then(Value::as_table_mut);
     let text = text.ok_or("needs texts: specify the column in data.text")?;
-    let usual = if text.contains_key("messages") { CONVERSATION_CONTEXT } else { CONTEXT };
+    let usual = if text.contains_key("messages") { CONVERSATION_CONTEXT } else { DEFAULT_CONTEXT };
     let context = i64::from(usual).min(positions.unwrap_or(i64::MAX));
     text.entry("context").or_insert(context.into());
     if task == Some(Task::Seq2seq) && text.get("chat").is_some_and(Value::is_str) {
@@ -188,7 +197,7 @@ fn complete(
     if base.as_ref().is_some_and(|base| base.alphabet.is_some()) {
         text.entry("tokenizer").or_insert(transformers::alphabet(&model.folder)?.0.into());
         choose_optimiser(job);
-        return Ok(told);
+        return Ok(description);
     }
     let path = model.folder.join(TOKENIZER);
     let has_tokenizer = text.contains_key("tokenizer") || text.contains_key("tokeniser");
@@ -198,7 +207,7 @@ fn complete(
         let end = end_token::unusual_end(&model.folder, &config, &vocabulary)?;
         match end.filter(|_| is_decoder && !text.contains_key("end")) {
             // A pinned job is simulated as it would be submitted.
-            Some(end) if is_pinned => tell(&format!(
+            Some(end) if is_pinned => on_note(&format!(
                 "the base ends texts with {end}, and this job teaches it another token: add end = {end:?} to [data.text]"
             )),
             Some(end) => _ = text.insert("end".into(), end.into()),
@@ -209,7 +218,7 @@ fn complete(
         }
     }
     choose_optimiser(job);
-    Ok(told)
+    Ok(description)
 }
 
 fn tokenizer(path: &Path, tokens: u32) -> Result<Table, String> {
@@ -228,16 +237,16 @@ fn choose_optimiser(job: &mut Table) {
         return;
     }
     let Some(training) = job.get_mut("training").and_then(Value::as_table_mut) else { return };
-    let says = |names: &[&str]| names.iter().any(|name| training.contains_key(*name));
-    let way = ["optimiser", "optimizer", "momentum", "server", "local"];
-    if says(&["learning_rate", "final_learning_rate"]) && !says(&way) {
+    let has_any = |names: &[&str]| names.iter().any(|name| training.contains_key(*name));
+    let optimiser_keys = ["optimiser", "optimizer", "momentum", "server", "local"];
+    if has_any(&["learning_rate", "final_learning_rate"]) && !has_any(&optimiser_keys) {
         training.insert("optimiser".into(), "adam".into());
         training.insert("momentum".into(), 0.9.into());
     }
 }
 
 /// Fills in the defaults of the job's LoRA settings.
-fn adapters(section: &mut Table, usual: i64) -> Result<(), String> {
+fn fill_lora_defaults(section: &mut Table, usual: i64) -> Result<(), String> {
     let lora = section.entry("lora").or_insert_with(|| Table::new().into());
     let lora = lora.as_table_mut().ok_or("model.lora: a section, such as { rank = 8 }")?;
     let rank = lora.entry("rank").or_insert(usual.into()).as_integer().unwrap_or(usual);
@@ -280,18 +289,18 @@ fn decoder(
     (config, name): (&Json, &str),
     is_private: bool,
 ) -> Result<String, String> {
-    let network =
-        DecoderNetwork::describe(config).map_err(|problem| format!("its {CONFIG}: {problem}"))?;
+    let network = DecoderNetwork::from_config(config)
+        .map_err(|problem| format!("its {CONFIG}: {problem}"))?;
     let (files, pinned) = (public_files(model)?, pinned::<Resolved>(section)?);
-    let told = summary(model, network.numbers(), &files);
+    let description = summary(model, network.parameter_count(), &files);
     pinned.iter().try_for_each(|pinned| check_pinned(&pinned.files, &files, &model.folder))?;
     let (revision, licence) = (model.revision.clone(), model.licence.clone());
     let resolved = pinned.unwrap_or(Resolved { revision, licence, network, files });
     let resolved = Value::try_from(resolved).map_err(|error| error.to_string())?;
-    let [usual, with_noise] = RANK;
-    adapters(section, if is_private { with_noise } else { usual })?;
+    let [usual, with_noise] = DEFAULT_RANKS;
+    fill_lora_defaults(section, if is_private { with_noise } else { usual })?;
     section.insert("family".into(), "pretrained".into());
     section.insert("base".into(), name.into());
     section.insert("resolved".into(), resolved);
-    Ok(told)
+    Ok(description)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use toml::Table;
-use tributary_hub_client::{Client, cached_file, is_name};
+use tributary_hub_client::{Client, cached_file, is_model_name};
 use tributary_job::family::graph::GraphBase;
 
 /// Returns the base of a job's own network. Returns `None` for other models, and for an invalid section, which the job
@@ -20,14 +20,14 @@ pub(super) fn base(job: &Table) -> Option<GraphBase> {
 pub(super) fn folder(
     base: &GraphBase,
     beside: &Path,
-    tell: &mut dyn FnMut(&str),
+    on_note: &mut dyn FnMut(&str),
 ) -> Result<PathBuf, String> {
     let (name, file) = (&base.name, &base.file);
     let here = [beside.join(name), PathBuf::from(name)];
     if let Some(folder) = here.into_iter().find(|folder| folder.join(&file.name).is_file()) {
         return Ok(folder);
     }
-    let Some(revision) = base.revision.as_deref().filter(|_| is_name(name)) else {
+    let Some(revision) = base.revision.as_deref().filter(|_| is_model_name(name)) else {
         return Err(format!(
             "model.base: there is no {} in {name}, which is not a model on the hub: put it there",
             file.name
@@ -38,14 +38,16 @@ pub(super) fn folder(
     {
         return Ok(folder);
     }
-    let folder = super::store().join(name.replace('/', "--")).join(revision);
-    let said = |error: &dyn std::fmt::Display| format!("model.base: {error}");
-    std::fs::create_dir_all(&folder).map_err(|e| said(&e))?;
+    let folder = super::cache_folder().join(name.replace('/', "--")).join(revision);
+    let to_message = |error: &dyn std::fmt::Display| format!("model.base: {error}");
+    std::fs::create_dir_all(&folder).map_err(|e| to_message(&e))?;
     let to = folder.join(&file.name);
     if !to.is_file() {
         let known = Some((file.bytes, file.sha256.as_str()));
-        let client = Client::from_env().map_err(|e| said(&e))?;
-        client.fetch((name, revision, &file.name), &to, known, tell).map_err(|e| said(&e))?;
+        let client = Client::from_env().map_err(|e| to_message(&e))?;
+        client
+            .fetch((name, revision, &file.name), &to, known, on_note)
+            .map_err(|e| to_message(&e))?;
     }
     Ok(folder)
 }

@@ -1,6 +1,6 @@
 //! Tests that a job which names a base is resolved to one that every party can verify.
 
-use tributary_data::language::byte_pairs::learn;
+use tributary_data::language::byte_pairs::train_tokenizer;
 use tributary_job::JobSpec;
 use tributary_job::family::{EncoderKind, ModelSpec};
 use tributary_job::spec::OptimiserKind;
@@ -33,7 +33,11 @@ fn with_base(config: &Json) -> tempfile::TempDir {
     std::fs::create_dir(&base).unwrap();
     std::fs::write(base.join(CONFIG), config.to_string()).unwrap();
     std::fs::write(base.join("model.safetensors"), "weights").unwrap();
-    std::fs::write(base.join(TOKENIZER), learn(&["a text".to_owned()], 257).unwrap().json).unwrap();
+    std::fs::write(
+        base.join(TOKENIZER),
+        train_tokenizer(&["a text".to_owned()], 257).unwrap().json,
+    )
+    .unwrap();
     folder
 }
 
@@ -104,7 +108,7 @@ fn steps_are_adaptive_unless_the_job_says_how_they_are_taken() {
         let job =
             JOB.replace("[privacy]\nmode = \"none\"", &format!("{training}\n[privacy]\n{privacy}"));
         let mut job = found(&gpt2(), &job).unwrap();
-        job.settle(&[5000, 5000, 5000]);
+        job.resolve_defaults(&[5000, 5000, 5000]);
         let step = (job.training.optimiser, job.training.learning_rate);
         (step, job.privacy.sampling_rate)
     };
@@ -191,7 +195,11 @@ fn texts_end_with_the_token_at_which_the_base_stops() {
 fn defaults_read_a_large_corpus_once() {
     let private = JOB.replace("mode = \"none\"", "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-7");
     for (job, records) in [(JOB, 40_000), (JOB, 400_000), (&private, 1_000_000)] {
-        let job = found(&gpt2(), job).unwrap().settled(&[records / 2, records / 4, records / 4]);
+        let job = found(&gpt2(), job).unwrap().with_resolved_defaults(&[
+            records / 2,
+            records / 4,
+            records / 4,
+        ]);
         let passes = f64::from(job.training.rounds) * job.privacy.sampling_rate;
         assert!((0.95..=1.05).contains(&passes), "{records}: {passes}");
     }

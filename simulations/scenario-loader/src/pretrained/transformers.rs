@@ -12,7 +12,9 @@ use tributary_job::family::pretrained::DecoderNetwork;
 use tributary_job::family::transformers::{Alphabet, Architecture, NAME, PinnedBase, Pixels, Task};
 use tributary_training::remote::transformers_program;
 
-use super::{RANK, adapters, check_pinned, encoder, pinned, public_files, summary};
+use super::{
+    DEFAULT_RANKS, check_pinned, encoder, fill_lora_defaults, pinned, public_files, summary,
+};
 
 /// Decides whether a job's base needs the transformers trainer, and asks that trainer about it at most once.
 pub(super) struct Inspector {
@@ -76,17 +78,17 @@ impl Inspector {
         };
         let Architecture { model_type, task, parameters, maps, .. } = &base.architecture;
         if task.has_head() {
-            encoder::usual_adapters(section, is_private || maps.is_empty());
+            encoder::set_default_adapters(section, is_private || maps.is_empty());
         }
-        adapters(section, RANK[usize::from(is_private && !task.has_head())])?;
+        fill_lora_defaults(section, DEFAULT_RANKS[usize::from(is_private && !task.has_head())])?;
         section.insert("family".into(), NAME.into());
         section.insert("base".into(), name.into());
         section.insert("resolved".into(), Value::try_from(&base).map_err(|e| e.to_string())?);
-        let told = format!(
+        let description = format!(
             "{model_type} for the transformers trainer, {}",
             summary(model, *parameters, &base.files)
         );
-        Ok((base, told))
+        Ok((base, description))
     }
 }
 
@@ -94,7 +96,7 @@ impl Inspector {
 fn built_in_objection(config: &Json) -> Option<String> {
     match encoder::kind(config) {
         Some(kind) => encoder::check(kind, config).err(),
-        None => DecoderNetwork::describe(config).err(),
+        None => DecoderNetwork::from_config(config).err(),
     }
 }
 
@@ -108,8 +110,8 @@ fn run_describe(program: &Path, config: &Json, has_label: bool) -> Result<Archit
     let _ = child.stdin.take().map(|mut input| input.write_all(config.to_string().as_bytes()));
     let output = child.wait_with_output().map_err(failed)?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let last = said.lines().rfind(|line| !line.trim().is_empty());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let last = stderr.lines().rfind(|line| !line.trim().is_empty());
         return Err(
             last.map_or_else(|| format!("{}: {}", program.display(), output.status), str::to_owned)
         );

@@ -27,7 +27,7 @@ const KIND: &str = "training";
 
 /// The calculator's inputs. Exactly three of the first four must be set.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Question {
+pub struct PrivacyInputs {
     /// Epsilon of all rounds.
     pub epsilon: Option<f64>,
     /// Noise multiplier z: honest noise over sensitivity.
@@ -57,7 +57,7 @@ pub struct Federation {
 
 /// The calculator's results: all four quantities and the values derived from them.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Answer {
+pub struct PrivacySolution {
     /// Which of the four was calculated.
     pub calculated: &'static str,
     /// Noise multiplier z.
@@ -123,17 +123,17 @@ pub struct Lanes {
     pub sigma_local: f64,
 }
 
-impl Question {
+impl PrivacyInputs {
     /// Calculates the missing quantity.
     ///
     /// # Errors
     /// If not exactly three of the four are given, or a number is outside its domain; the message
     /// says what to change.
-    pub fn answer(&self) -> Result<Answer, SimulationError> {
+    pub fn calculate(&self) -> Result<PrivacySolution, SimulationError> {
         self.solve().map_err(SimulationError::settings)
     }
 
-    fn solve(&self) -> Result<Answer, Failure> {
+    fn solve(&self) -> Result<PrivacySolution, Failure> {
         let none = RdpCurve::zero();
         let delta = self.delta;
         // As in jobs, a target epsilon uses privacy loss distributions, and a given noise multiplier uses the Renyi
@@ -179,7 +179,7 @@ impl Question {
                 ));
             }
         };
-        let mut answer = Answer {
+        let mut answer = PrivacySolution {
             calculated,
             noise_multiplier: z,
             sampling_rate: q,
@@ -200,7 +200,7 @@ impl Question {
                     LossMechanism::SampledGaussian { sampling_rate: q, noise_multiplier: z };
                 answer.epsilon_estimate = pld_epsilon(&[(sampled, rounds)], delta).ok();
             }
-            Some(federation) => answer.against(federation, accountant)?,
+            Some(federation) => answer.add_federation_details(federation, accountant)?,
         }
         Ok(answer)
     }
@@ -210,15 +210,19 @@ impl Question {
     }
 }
 
-impl Answer {
+impl PrivacySolution {
     /// Fills in the adversaries and the lanes.
-    fn against(&mut self, federation: &Federation, accountant: Accountant) -> Result<(), Failure> {
+    fn add_federation_details(
+        &mut self,
+        federation: &Federation,
+        accountant: Accountant,
+    ) -> Result<(), Failure> {
         let parameters = federation.parameters(self.noise_multiplier, self.sampling_rate);
-        let job = JobPrivacy::of(KIND, Release::derive(&parameters)?, self.rounds, self.delta);
+        let job = JobPrivacy::new(KIND, Release::derive(&parameters)?, self.rounds, self.delta);
         let job = JobPrivacy { accountant, ..job };
         let release = &job.main.release;
-        let book = job.epsilon()?;
-        (self.epsilon_bound, self.order) = (book.epsilon, book.order);
+        let charged = job.epsilon()?;
+        (self.epsilon_bound, self.order) = (charged.epsilon, charged.order);
         self.adversaries = Adversary::ALL
             .into_iter()
             .map(|adversary| AdversaryBound {
@@ -228,8 +232,8 @@ impl Answer {
                 epsilon_estimate: job.pld_estimate(adversary).ok(),
             })
             .collect();
-        let book = self.adversaries.iter().find(|a| a.adversary == Adversary::Colluders);
-        self.epsilon_estimate = book.and_then(|a| a.epsilon_estimate);
+        let charged = self.adversaries.iter().find(|a| a.adversary == Adversary::Colluders);
+        self.epsilon_estimate = charged.and_then(|a| a.epsilon_estimate);
         let bits = release.lane_bits;
         self.lanes = Some(Lanes {
             dimension: federation.dimension,

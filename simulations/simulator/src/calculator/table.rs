@@ -3,7 +3,7 @@
 use serde::Serialize;
 use tributary_federation::error::SimulationError;
 
-use super::Question;
+use super::PrivacyInputs;
 
 /// Epsilons of a sweep.
 const EPSILONS: [f64; 5] = [0.5, 1.0, 2.0, 4.0, 8.0];
@@ -44,7 +44,7 @@ impl Sweep {
     ///
     /// # Errors
     /// If a sampling rate is missing or a number is outside its domain.
-    pub fn of(question: &Question) -> Result<Self, SimulationError> {
+    pub fn from_inputs(question: &PrivacyInputs) -> Result<Self, SimulationError> {
         let Some(sampling_rate) = question.sampling_rate else {
             let text = "--table needs --sampling-rate; --rounds is optional";
             return Err(SimulationError::Settings(text.to_owned()));
@@ -59,15 +59,19 @@ impl Sweep {
             None => ROUNDS,
         };
         // Validate the other inputs once, rather than in every row.
-        let probe = Question { noise_multiplier: Some(1.0), rounds: Some(1), ..question.clone() };
+        let probe =
+            PrivacyInputs { noise_multiplier: Some(1.0), rounds: Some(1), ..question.clone() };
         let federation = None;
-        Question { federation, ..probe }.answer()?;
+        PrivacyInputs { federation, ..probe }.calculate()?;
         let mut rows = Vec::new();
         for epsilon in EPSILONS {
             for rounds in rounds {
-                let line =
-                    Question { epsilon: Some(epsilon), rounds: Some(rounds), ..question.clone() };
-                let answer = line.answer().ok();
+                let line = PrivacyInputs {
+                    epsilon: Some(epsilon),
+                    rounds: Some(rounds),
+                    ..question.clone()
+                };
+                let answer = line.calculate().ok();
                 rows.push(SweepRow {
                     epsilon,
                     rounds,

@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn question() -> Question {
-    Question {
+fn question() -> PrivacyInputs {
+    PrivacyInputs {
         epsilon: None,
         noise_multiplier: Some(2.0),
         sampling_rate: Some(0.04),
@@ -19,14 +19,14 @@ fn federation() -> Option<Federation> {
 
 #[test]
 fn each_unknown_follows_from_the_other_three() {
-    let epsilon = question().answer().unwrap().epsilon_bound;
+    let epsilon = question().calculate().unwrap().epsilon_bound;
     assert!((epsilon - 1.88).abs() < 0.01, "{epsilon}");
-    let given = Question { epsilon: Some(epsilon), ..question() };
-    let noise = Question { noise_multiplier: None, ..given.clone() }.answer().unwrap();
+    let given = PrivacyInputs { epsilon: Some(epsilon), ..question() };
+    let noise = PrivacyInputs { noise_multiplier: None, ..given.clone() }.calculate().unwrap();
     assert!((noise.noise_multiplier - 2.0).abs() < 1e-5 && noise.calculated == "noise multiplier");
-    let rounds = Question { rounds: None, ..given.clone() }.answer().unwrap();
+    let rounds = PrivacyInputs { rounds: None, ..given.clone() }.calculate().unwrap();
     assert_eq!((rounds.rounds, rounds.calculated), (300, "rounds"));
-    let rate = Question { sampling_rate: None, ..given }.answer().unwrap();
+    let rate = PrivacyInputs { sampling_rate: None, ..given }.calculate().unwrap();
     assert!((rate.sampling_rate - 0.04).abs() < 1e-5, "{}", rate.sampling_rate);
     let text = noise.to_string();
     assert!(text.contains("<- calculated") && text.contains("epsilon, estimate"), "{text}");
@@ -34,7 +34,7 @@ fn each_unknown_follows_from_the_other_three() {
 
 #[test]
 fn four_adversaries_and_the_width_of_a_lane() {
-    let answer = Question { federation: federation(), ..question() }.answer().unwrap();
+    let answer = PrivacyInputs { federation: federation(), ..question() }.calculate().unwrap();
     let bounds: Vec<_> = answer.adversaries.iter().map(|a| a.epsilon_bound.unwrap()).collect();
     assert!(bounds.windows(2).all(|w| w[0] < w[1]), "{bounds:?}");
     assert!((bounds[2] - 1.88).abs() < 0.01 && answer.epsilon_bound == bounds[2]);
@@ -44,16 +44,16 @@ fn four_adversaries_and_the_width_of_a_lane() {
     let lanes = answer.lanes.as_ref().unwrap();
     assert_eq!(lanes.vector_bytes, (10_000 * u64::from(lanes.bits)).div_ceil(8));
     assert!(answer.to_string().contains("bytes against noise"));
-    let target = Question { epsilon: Some(2.0), noise_multiplier: None, ..question() };
-    let met = Question { federation: federation(), ..target }.answer().unwrap();
+    let target = PrivacyInputs { epsilon: Some(2.0), noise_multiplier: None, ..question() };
+    let met = PrivacyInputs { federation: federation(), ..target }.calculate().unwrap();
     // The job fits a new budget of that epsilon, whose accounting is slightly conservative.
     assert!(met.epsilon_bound <= 2.0 && met.epsilon_bound > 1.9, "{}", met.epsilon_bound);
 }
 
 #[test]
 fn a_sweep_has_less_noise_for_more_epsilon() {
-    let asked = Question { noise_multiplier: None, rounds: None, ..question() };
-    let sweep = Sweep::of(&asked).unwrap();
+    let asked = PrivacyInputs { noise_multiplier: None, rounds: None, ..question() };
+    let sweep = Sweep::from_inputs(&asked).unwrap();
     assert_eq!(sweep.rows.len(), 15);
     let at = |e: f64| sweep.rows.iter().find(|r| r.epsilon == e).unwrap();
     assert!(at(8.0).noise_multiplier.unwrap() < at(0.5).noise_multiplier.unwrap());
@@ -62,22 +62,22 @@ fn a_sweep_has_less_noise_for_more_epsilon() {
         assert!(row.epsilon_estimate.unwrap() < row.epsilon);
     }
     assert!(sweep.to_string().contains("estimate"));
-    assert!(Sweep::of(&question()).is_err(), "the noise is what a sweep calculates");
+    assert!(Sweep::from_inputs(&question()).is_err(), "the noise is what a sweep calculates");
 }
 
 #[test]
 fn refusals_say_what_to_do() {
-    let refused = |q: Question| q.answer().unwrap_err().to_string();
-    let two = refused(Question { rounds: None, ..question() });
+    let refused = |q: PrivacyInputs| q.calculate().unwrap_err().to_string();
+    let two = refused(PrivacyInputs { rounds: None, ..question() });
     assert!(two.contains("exactly three of --epsilon"), "{two}");
-    let four = refused(Question { epsilon: Some(1.0), ..question() });
+    let four = refused(PrivacyInputs { epsilon: Some(1.0), ..question() });
     assert!(four.contains("exactly three"), "{four}");
-    let wild = refused(Question { sampling_rate: Some(2.0), ..question() });
+    let wild = refused(PrivacyInputs { sampling_rate: Some(2.0), ..question() });
     assert!(wild.contains("sampling_rate = 2") && wild.contains("in (0, 1]"), "{wild}");
-    let little = Question { epsilon: Some(0.001), rounds: None, ..question() };
-    let little = refused(Question { noise_multiplier: Some(0.5), ..little });
+    let little = PrivacyInputs { epsilon: Some(0.001), rounds: None, ..question() };
+    let little = refused(PrivacyInputs { noise_multiplier: Some(0.5), ..little });
     assert!(little.contains("not even one round"), "{little}");
     let alone = Federation { nodes: 3, min_survivors: 1, colluders: 1, dimension: 9 };
-    let alone = refused(Question { federation: Some(alone), ..question() });
+    let alone = refused(PrivacyInputs { federation: Some(alone), ..question() });
     assert!(alone.contains("no honest noise"), "{alone}");
 }

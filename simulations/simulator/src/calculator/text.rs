@@ -4,7 +4,7 @@ use std::fmt;
 
 use tributary_dp::PLD_LABEL;
 
-use super::{Answer, Sweep};
+use super::{PrivacySolution, Sweep};
 
 const NOTE: &str = "The bound is proven and is what a node charges. The estimate is numerical, by \
 privacy-loss\ndistributions: it shows how loose the bound is, and must not be promised.";
@@ -13,7 +13,7 @@ fn number(value: Option<f64>) -> String {
     value.map_or("-".to_owned(), |v| format!("{v:.4}"))
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for PrivacySolution {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mark = |name: &str| if name == self.calculated { "  <- calculated" } else { "" };
         let (z, q) = (self.noise_multiplier, self.sampling_rate);
@@ -30,7 +30,7 @@ impl fmt::Display for Answer {
         }
         for a in &self.adversaries {
             let (bound, estimate) = (number(a.epsilon_bound), number(a.epsilon_estimate));
-            let (who, shares) = (a.adversary.in_words(), a.honest_shares);
+            let (who, shares) = (a.adversary.description(), a.honest_shares);
             writeln!(f, "{bound:>10} {estimate:>10}  {who} ({shares} noise shares)")?;
         }
         if let Some(lanes) = &self.lanes {

@@ -23,7 +23,7 @@ use tributary_training::TrainerKind;
 use tributary_training::compute::{Compute, Device, Precision};
 
 pub use self::analysis::LocalAnalysis;
-use crate::progress::Form;
+use crate::progress::ProgressFormat;
 
 pub use audit::AuditArgs;
 pub use tables::TablesArgs;
@@ -107,7 +107,7 @@ pub enum Command {
     /// end of the last interval. Runs locally, with the code that agencies use to read rows and that evaluates a run.
     /// For a model from a simulation, the table's format defaults to that of the simulation's tables.
     #[command(after_help = PREDICT_EXAMPLES)]
-    Predict(Trained<prediction::Options>),
+    Predict(WithTraining<prediction::Options>),
     /// Resolve the name of a pretrained model, and write the job with its files pinned.
     ///
     /// Expands `base = "distilbert/distilgpt2"`, or a folder, into the file hashes, sizes and architecture settings
@@ -125,7 +125,7 @@ pub enum Command {
     /// Generate text with a released language model, and with its base model for comparison.
     ///
     /// Answers a question in the prompt format used for training, or continues a text.
-    Generate(Trained<generate::Options>),
+    Generate(WithTraining<generate::Options>),
     /// Regenerate report.html from summary.json and rounds.jsonl.
     Report {
         /// Results folder.
@@ -188,20 +188,20 @@ pub enum Command {
     /// Prepares tables from public files, runs whole federations on them, and writes utility.json,
     /// utility.md and a plot of each problem to OUT. An interrupted run resumes.
     #[command(hide = true)]
-    Utility(Trained<utility::Options>),
+    Utility(WithTraining<utility::Options>),
     /// Fine-tune a sentence encoder across 41 federal agencies: which uses of AI affect rights or safety?
     ///
     /// Prepares tables from the public inventory, trains adapters (LoRA) pooled, federated, and with
     /// differential privacy, and writes inventory.json and inventory.md to OUT. Only adapters
     /// travel; the encoder stays where it is.
     #[command(hide = true)]
-    Inventory(Trained<inventory::Options>),
+    Inventory(WithTraining<inventory::Options>),
     /// Train a character model on real text: pooled, federated, and with speaker-level privacy.
     ///
     /// Prepares tables from the public file of Shakespeare's plays, runs whole federations on them, and writes
     /// language.json, language.md and a plot to OUT. Takes hours; an interrupted run resumes.
     #[command(hide = true)]
-    Language(Trained<language::Options>),
+    Language(WithTraining<language::Options>),
     /// Train a tokenizer on texts that a released language model generates, for the next job.
     ///
     /// A tokenizer trained on agencies' texts would reveal their words. This one comes from a model that
@@ -332,7 +332,7 @@ pub struct TrainingArgs {
     pub microbatch: Option<NonZeroUsize>,
     /// How progress is shown.
     #[arg(long, value_enum, value_name = "FORM", default_value = "bar")]
-    pub progress: Form,
+    pub progress: ProgressFormat,
 }
 
 /// Arguments of `verify`.
@@ -490,7 +490,7 @@ pub enum AnswerFormat {
 
 /// A command's own options together with the trainer options.
 #[derive(Debug, Args)]
-pub struct Trained<T: Args> {
+pub struct WithTraining<T: Args> {
     #[command(flatten)]
     pub options: T,
     #[command(flatten)]
@@ -501,7 +501,7 @@ pub struct Trained<T: Args> {
 #[derive(Debug, Args)]
 pub struct SweepArgs {
     #[command(flatten)]
-    pub sweep: Trained<experiment::Options>,
+    pub sweep: WithTraining<experiment::Options>,
     /// Folder with the tokenizer and base model that the job names by their hashes [default: what the scenario says, or the
     /// folder assets beside the table].
     #[arg(long, value_name = "DIR")]
@@ -626,9 +626,9 @@ mod tests {
             let Command::Run(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
             args.training.progress
         };
-        assert_eq!(watched(&[]), Form::Bar);
-        assert_eq!(watched(&["--progress", "json"]), Form::Json);
-        assert_eq!(watched(&["--progress", "none"]), Form::Silent);
+        assert_eq!(watched(&[]), ProgressFormat::Bar);
+        assert_eq!(watched(&["--progress", "json"]), ProgressFormat::Json);
+        assert_eq!(watched(&["--progress", "none"]), ProgressFormat::Silent);
         let elsewhere = |words: &[&str]| {
             let line = [&["simulate", "run", "s.toml", "--out", "o"][..], words].concat();
             Cli::try_parse_from(line).is_ok()

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use tributary_audit::{
-    Broken, COMPACT, Effort, FilePipeline, Mechanism, Mutant, NodePipeline, Report, Subject,
-    add_compact, add_planted, add_planted_analyses, built_in_job, run, state,
+    DEFAULT_COMPACT_RESOLUTION, Effort, FilePipeline, Mechanism, Mutant, MutantPipeline,
+    NodePipeline, Report, Subject, add_compact, add_planted, add_planted_analyses,
+    annotate_statement, built_in_job, run,
 };
 use tributary_federation::SimulationError;
 use tributary_results::statement;
@@ -24,7 +25,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
         (_, true) => Effort::THOROUGH,
         _ => Effort::STANDARD,
     };
-    let mut broken = args.mutant.map(Broken::new);
+    let mut broken = args.mutant.map(MutantPipeline::new);
     let mut pipeline = NodePipeline;
     let mechanism: &mut dyn Mechanism = match &mut broken {
         Some(broken) => broken,
@@ -37,7 +38,14 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     let mut report = run(&subject, mechanism, effort, args.seed, &mut progress)?;
     let built_in = args.job.is_none() && args.scenario.is_none();
     if built_in && args.mutant.is_none() && !subject.is_compact() {
-        add_compact(&mut report, &subject, mechanism, effort, COMPACT, &mut progress)?;
+        add_compact(
+            &mut report,
+            &subject,
+            mechanism,
+            effort,
+            DEFAULT_COMPACT_RESOLUTION,
+            &mut progress,
+        )?;
     }
     if built_in {
         let pipeline: &mut dyn FilePipeline = match &mut broken {
@@ -89,14 +97,14 @@ fn subject(args: &AuditArgs) -> Result<Subject> {
     };
     let subject = Subject::new(&job, &declared, args.trainer)?;
     let fault = args.mutant.is_some_and(Mutant::needs_compact) && !subject.is_compact();
-    Ok(match args.compact.or(fault.then_some(COMPACT)) {
+    Ok(match args.compact.or(fault.then_some(DEFAULT_COMPACT_RESOLUTION)) {
         Some(resolution) => subject.compact(resolution)?,
         None => subject,
     })
 }
 
 fn into_statement(path: &Path, subject: &Subject, report: &Report) -> Result<PathBuf> {
-    let stated = state(&statement::read(path)?, subject, report)?;
+    let stated = annotate_statement(&statement::read(path)?, subject, report)?;
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     let copy = path.with_file_name(format!("{name}-audited.json"));
     write(&copy, &(serde_json::to_string_pretty(&stated)? + "\n"))?;

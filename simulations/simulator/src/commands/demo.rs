@@ -14,7 +14,7 @@ use tributary_results::report;
 use tributary_training::compute::{Device, Precision};
 
 use crate::cli::{DemoArgs, RunArgs, TrainingArgs};
-use crate::progress::Form;
+use crate::progress::ProgressFormat;
 
 /// The job that the demo of real processes runs, too.
 const JOB: &str = include_str!("../../../scenarios/demo/flights-trees.toml");
@@ -23,13 +23,13 @@ const SCENARIO: &str = "scenario.toml";
 
 /// First line of the scenario, by which an earlier demo's folder is known.
 /// It is stored and read back: never reword it.
-const MADE: &str = "# Made by `simulate demo`.";
+const DEMO_MARKER: &str = "# Made by `simulate demo`.";
 
 /// The programs of a federation.
 const DAEMONS: [&str; 2] = ["aggregator", "agency-node"];
 
 /// The agency that crashes and restarts, which is the smallest.
-const LOST: &str = "vx";
+const CRASHING_AGENCY: &str = "vx";
 
 /// Runs the demo.
 pub fn run(args: &DemoArgs) -> Result<()> {
@@ -54,7 +54,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
         device: Device::Auto,
         precision: Precision::Full,
         microbatch: None,
-        progress: Form::Bar,
+        progress: ProgressFormat::Bar,
     };
     let scenario = out.join(SCENARIO);
     super::run::run(&RunArgs {
@@ -107,7 +107,8 @@ fn check_folder(out: &Path) -> Result<()> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", out.display())),
     };
-    let made = || fs::read_to_string(out.join(SCENARIO)).is_ok_and(|text| text.starts_with(MADE));
+    let made =
+        || fs::read_to_string(out.join(SCENARIO)).is_ok_and(|text| text.starts_with(DEMO_MARKER));
     if is_empty || made() {
         return Ok(());
     }
@@ -118,7 +119,7 @@ fn scenario(data: &Path, rounds: u32) -> String {
     // Quote the path as a TOML string, since it may contain any character.
     let data = toml::Value::from(data.to_string_lossy().into_owned());
     let mut text = format!(
-        "{MADE} To run it again with changes: simulate run {SCENARIO} --out DIR\n\n\
+        "{DEMO_MARKER} To run it again with changes: simulate run {SCENARIO} --out DIR\n\n\
          job = \"job.toml\"\ndata = {data}\nrounds = {rounds}\nseed = 2013\n"
     );
     // Rounds count from 0, that of the statistics included.
@@ -126,7 +127,7 @@ fn scenario(data: &Path, rounds: u32) -> String {
     if from > 0 && to > from {
         text.push_str(&format!(
             "\n# An agency whose process dies in the middle, and comes back.\n\
-             [[faults]]\nagency = \"{LOST}\"\nfrom_round = {from}\nto_round = {to}\n"
+             [[faults]]\nagency = \"{CRASHING_AGENCY}\"\nfrom_round = {from}\nto_round = {to}\n"
         ));
     }
     text

@@ -7,17 +7,18 @@ use tributary_federation::SimulationError;
 use tributary_federation::trainers::TrainerKind;
 use tributary_sweep::benchmarks::{inventory, language, utility};
 
-use crate::cli::{Trained, TrainingArgs};
+use crate::cli::{TrainingArgs, WithTraining};
 
 /// Accuracy against epsilon on real data.
-pub fn utility(Trained { options, training }: &Trained<utility::Options>) -> Result<()> {
-    let (table, targets) = watched(training, |trainer, tell| utility::run(options, trainer, tell))?;
+pub fn utility(WithTraining { options, training }: &WithTraining<utility::Options>) -> Result<()> {
+    let (table, targets) =
+        with_progress(training, |trainer, on_status| utility::run(options, trainer, on_status))?;
     println!("{table}");
     for target in &targets {
         let met = if target.met() { "met   " } else { "MISSED" };
         println!("{met} {:.4} (at least {:.4})  {}", target.reached, target.least, target.text);
     }
-    told(&options.out, [utility::JSON, utility::TABLE]);
+    print_result_paths(&options.out, [utility::JSON, utility::TABLE]);
     if options.check && (targets.is_empty() || targets.iter().any(|target| !target.met())) {
         bail!("not every target is met");
     }
@@ -25,27 +26,33 @@ pub fn utility(Trained { options, training }: &Trained<utility::Options>) -> Res
 }
 
 /// Adapters on a sentence encoder, trained across agencies.
-pub fn inventory(Trained { options, training }: &Trained<inventory::Options>) -> Result<()> {
-    let table = watched(training, |trainer, tell| inventory::run(options, trainer, tell))?;
+pub fn inventory(
+    WithTraining { options, training }: &WithTraining<inventory::Options>,
+) -> Result<()> {
+    let table =
+        with_progress(training, |trainer, on_status| inventory::run(options, trainer, on_status))?;
     println!("{table}");
-    told(&options.out, [inventory::JSON, inventory::TABLE]);
+    print_result_paths(&options.out, [inventory::JSON, inventory::TABLE]);
     Ok(())
 }
 
 /// Language models on real text.
-pub fn language(Trained { options, training }: &Trained<language::Options>) -> Result<()> {
-    let table = watched(training, |trainer, tell| language::run(options, trainer, tell))?;
+pub fn language(
+    WithTraining { options, training }: &WithTraining<language::Options>,
+) -> Result<()> {
+    let table =
+        with_progress(training, |trainer, on_status| language::run(options, trainer, on_status))?;
     println!("{table}");
-    told(&options.out, [language::JSON, language::TABLE]);
+    print_result_paths(&options.out, [language::JSON, language::TABLE]);
     Ok(())
 }
 
 /// Configures the trainer, and runs `work` with a progress indicator.
-pub fn watched<T>(
+pub fn with_progress<T>(
     training: &TrainingArgs,
     work: impl FnOnce(TrainerKind, &(dyn Fn(&str) + Sync)) -> Result<T, SimulationError>,
 ) -> Result<T> {
-    let trainer = super::trainer(training)?;
+    let trainer = super::configure_trainer(training)?;
     let spinner = training.progress.steps();
     let result = work(trainer, &|step: &str| {
         // Filters in `SIMULATE_LOG` use this name, which does not follow the module path.
@@ -57,6 +64,6 @@ pub fn watched<T>(
 }
 
 /// Prints the paths of the machine-readable and human-readable results.
-pub fn told(out: &Path, [programs, people]: [&str; 2]) {
-    println!("results    {} and {people}", out.join(programs).display());
+pub fn print_result_paths(out: &Path, [data_file, table_file]: [&str; 2]) {
+    println!("results    {} and {table_file}", out.join(data_file).display());
 }

@@ -26,7 +26,7 @@ use tributary_job::JobSpec;
 use tributary_job::evaluation::Calibration;
 use tributary_model_files::card::calibration;
 use tributary_process::println_hint;
-use tributary_results::finish::{self, Finish, as_submitted, finish};
+use tributary_results::finish::{self, FinishTask, as_submitted, finish};
 use tributary_results::report;
 use tributary_results::results_folder::RunFolder;
 use tributary_results::summary::Summary;
@@ -46,7 +46,7 @@ pub fn run(cli: Cli) -> Result<()> {
             let written = tributary_drafting::write(&options, &mut |question| {
                 tributary_process::prompt::choose(&question.text, &question.choices)
             })?;
-            written.told.iter().for_each(|line| println_hint!("{line}"));
+            written.report_lines.iter().for_each(|line| println_hint!("{line}"));
             Ok(())
         }
         Command::Demo(args) => demo::run(&args),
@@ -57,7 +57,7 @@ pub fn run(cli: Cli) -> Result<()> {
         Command::Convert(options) => Ok(tributary_convert::run(&options)?),
         Command::Pin { job, out } => resolve(&job, &out),
         Command::Generate(args) => {
-            let written = generate::run(&args.options, trainer(&args.training)?)?;
+            let written = generate::run(&args.options, configure_trainer(&args.training)?)?;
             println!("{}", written.tuned.trim());
             if let Some(base) = written.base {
                 println!("\nthe base alone:\n{}", base.trim());
@@ -66,7 +66,7 @@ pub fn run(cli: Cli) -> Result<()> {
         }
         Command::Report { out } => {
             report::write(&out)?;
-            RunFolder::open(&out)?.note(report::FILE)?;
+            RunFolder::open(&out)?.register_file(report::FILE)?;
             println!("{}", out.join(report::FILE).display());
             Ok(())
         }
@@ -88,7 +88,7 @@ pub fn run(cli: Cli) -> Result<()> {
             clap_complete::generate(shell, &mut Cli::command(), "simulate", &mut std::io::stdout());
             Ok(())
         }
-        Command::Trainer { compute } => Err(anyhow::Error::msg(remote::replace_this(&compute))),
+        Command::Trainer { compute } => Err(anyhow::Error::msg(remote::exec_trainer(&compute))),
         Command::Man { out } => clap_mangen::generate_to(Cli::command(), &out)
             .with_context(|| format!("cannot write manual pages into {}", out.display())),
     }
@@ -102,18 +102,18 @@ fn resolve(job: &Path, out: &Path) -> Result<()> {
     let text = format!("# Made of {} by `simulate pin`.\n\n{}", job.display(), found.text);
     tributary_files::replace(out, text.as_bytes(), None)
         .with_context(|| format!("cannot write {}", out.display()))?;
-    println!("{}\njob        {}", found.told, out.display());
+    println!("{}\njob        {}", found.description, out.display());
     Ok(())
 }
 
 fn check_config(path: &Path) -> Result<()> {
     let mut scenario = Scenario::load(path)?;
     let declared = run::declared(&scenario)?;
-    let chosen = scenario.settle(&declared);
-    let report = PlanReport::of(&scenario.job, &declared)
+    let chosen = scenario.choose_hyperparameters(&declared);
+    let report = PlanReport::new(&scenario.job, &declared)
         .with_context(|| format!("job {}", scenario.job_path.display()))?;
     println!("{report}");
-    for line in chosen.into_iter().chain(scenario.conditions.in_words(&scenario.job)) {
+    for line in chosen.into_iter().chain(scenario.conditions.describe(&scenario.job)) {
         println!("\n{line}");
     }
     println!("\n{} is valid.", path.display());
@@ -125,16 +125,16 @@ fn finish_run(args: &FinishArgs) -> Result<()> {
     let job = as_submitted(load_job(&args.job)?, &run);
     let timings = args.timings.as_deref().map(finish::read_timings).transpose()?;
     let folder = RunFolder::open(&args.out)?;
-    let task = Finish {
+    let task = FinishTask {
         run: &run,
         job: &job,
         job_path: &args.job,
         data: &DataDir::new(&args.data),
-        out: &folder.making(),
-        trainer: trainer(&args.training)?,
+        out: &folder.staging_dir(),
+        trainer: configure_trainer(&args.training)?,
         timings: timings.unwrap_or_default(),
         round_millis: None,
-        compares: true,
+        with_baselines: true,
         with_trees: args.with_trees,
         scenario: None,
     };
@@ -143,12 +143,12 @@ fn finish_run(args: &FinishArgs) -> Result<()> {
     let summary = finish(&task, &mut progress)?;
     folder.replace()?;
     spinner.finish_and_clear();
-    tell(&summary, &args.out);
+    print_summary(&summary, &args.out);
     Ok(())
 }
 
 /// Configures the trainers' compute settings, and returns the selected kind of trainer.
-fn trainer(args: &TrainingArgs) -> Result<TrainerKind> {
+fn configure_trainer(args: &TrainingArgs) -> Result<TrainerKind> {
     let TrainingArgs { trainer, device, precision, microbatch, .. } = *args;
     // Agencies run in parallel, with one thread each.
     let compute = Compute { device, precision, microbatch, ..Compute::default() };
@@ -157,11 +157,11 @@ fn trainer(args: &TrainingArgs) -> Result<TrainerKind> {
 }
 
 /// Prints a run's main results.
-fn tell(s: &Summary, out: &Path) {
+fn print_summary(s: &Summary, out: &Path) {
     let pooled =
         |value: Option<f64>| value.map_or_else(String::new, |v| format!(", {v:.4} pooled"));
     let beside = pooled(s.pooled_quality());
-    println!("test {:<5} {:.4} federated{beside}", s.measure(), s.quality());
+    println!("test {:<5} {:.4} federated{beside}", s.metric_name(), s.quality());
     if let Some(trees) = s.trees {
         println!("           {trees:.4} federated, with boosted trees in the place of this model");
     }
@@ -178,7 +178,7 @@ fn tell(s: &Summary, out: &Path) {
         if let Some(mean) = means.iter().max_by(|a, b| a.overall.gap().total_cmp(&b.overall.gap()))
         {
             let which = if means.len() > 1 { ", the class with the largest gap" } else { "" };
-            println!("test mean  {}{which}", printable(&calibration::mean_in_words(*kind, mean)));
+            println!("test mean  {}{which}", printable(&calibration::format_mean(*kind, mean)));
         }
     }
     if let Some(bits) = &s.bits_per_token {
@@ -193,7 +193,7 @@ fn tell(s: &Summary, out: &Path) {
     if let Some(share) = s.backdoor_success {
         println!("backdoor   {share:.4} of the records with its trigger get its label");
     }
-    s.canaries.iter().for_each(|known| println!("canaries   {}", known.in_words()));
+    s.canaries.iter().for_each(|known| println!("canaries   {}", known.describe()));
     match s.epsilon {
         Some(epsilon) => println!("privacy    epsilon {epsilon:.3} at delta {:e}", s.delta),
         None => println!("privacy    none promised"),
@@ -211,7 +211,7 @@ fn tell(s: &Summary, out: &Path) {
         }
     }
     if let Some(found) = &s.fairness {
-        println!("groups     {}", found.in_a_sentence());
+        println!("groups     {}", found.verdict_sentence());
         found.lines().iter().for_each(|line| println!("           {line}"));
     }
     for (number, remark) in s.remarks.iter().enumerate() {

@@ -3,12 +3,12 @@
 use anyhow::Result;
 use tributary_inference::prediction;
 
-use super::experiment::watched;
-use crate::cli::Trained;
+use super::experiment::with_progress;
+use crate::cli::WithTraining;
 
 /// Writes the predictions and prints any warnings.
-pub fn run(Trained { options, training }: &Trained<prediction::Options>) -> Result<()> {
-    let notes = watched(training, |trainer, tell| {
+pub fn run(WithTraining { options, training }: &WithTraining<prediction::Options>) -> Result<()> {
+    let notes = with_progress(training, |trainer, tell| {
         tell("reading and predicting");
         prediction::run(options, trainer)
     })?;

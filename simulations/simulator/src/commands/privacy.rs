@@ -7,11 +7,11 @@ use serde::Serialize;
 use tributary_dp::PrivacyStatement;
 use tributary_federation::SimulationError;
 use tributary_process::{eprintln_hint, println_hint};
-use tributary_render::in_lines;
+use tributary_render::format_sections;
 use tributary_results::{report, statement};
 use tributary_scenario_loader::scenario::load_job;
 
-use crate::calculator::{Federation, Question, Sweep};
+use crate::calculator::{Federation, PrivacyInputs, Sweep};
 use crate::cli::{PrivacyAction, PrivacyArgs};
 use crate::plan_report::{ASSUMED_RECORDS, PlanReport};
 
@@ -34,10 +34,10 @@ fn job_cost(path: &Path, args: &PrivacyArgs) -> Result<()> {
             "note: assuming {ASSUMED_RECORDS} records at each agency; --declared gives the real counts"
         );
     }
-    let chosen = job.settle(&declared).filter(|_| !args.json);
+    let chosen = job.resolve_defaults(&declared).filter(|_| !args.json);
     chosen.iter().for_each(|chosen| eprintln!("note: {chosen}"));
     let report =
-        PlanReport::of(&job, &declared).with_context(|| format!("job {}", path.display()))?;
+        PlanReport::new(&job, &declared).with_context(|| format!("job {}", path.display()))?;
     print(&report, args.json)
 }
 
@@ -48,7 +48,7 @@ fn calculate(args: &PrivacyArgs) -> Result<()> {
         colluders: args.colluders,
         dimension: args.dim,
     });
-    let question = Question {
+    let question = PrivacyInputs {
         epsilon: args.epsilon,
         noise_multiplier: args.noise_multiplier,
         sampling_rate: args.sampling_rate,
@@ -57,9 +57,9 @@ fn calculate(args: &PrivacyArgs) -> Result<()> {
         federation,
     };
     if args.table {
-        return print(&Sweep::of(&question)?, args.json);
+        return print(&Sweep::from_inputs(&question)?, args.json);
     }
-    print(&question.answer()?, args.json)
+    print(&question.calculate()?, args.json)
 }
 
 fn verify(path: &Path) -> Result<()> {
@@ -67,7 +67,7 @@ fn verify(path: &Path) -> Result<()> {
     stated
         .verify()
         .map_err(|e| SimulationError::Evidence { what: name(path), problem: e.to_string() })?;
-    tell(&stated);
+    print_statement(&stated);
     println!("\n{}: every claim was recomputed from its own parameters, and holds.", name(path));
     println_hint!(
         "To check that these are the job's parameters, verify its job log: `simulate verify`."
@@ -75,10 +75,10 @@ fn verify(path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn tell(stated: &PrivacyStatement) {
+fn print_statement(stated: &PrivacyStatement) {
     println!("Privacy statement\n");
-    stated.in_words().iter().for_each(|line| println!("{line}"));
-    print!("\n{}", in_lines(&report::about_statement(stated)));
+    stated.summary_sentences().iter().for_each(|line| println!("{line}"));
+    print!("\n{}", format_sections(&report::statement_sections(stated)));
 }
 
 fn show(path: &Path, html: Option<&Path>) -> Result<()> {
@@ -89,7 +89,7 @@ fn show(path: &Path, html: Option<&Path>) -> Result<()> {
         std::fs::write(html, page).with_context(|| format!("{}", html.display()))?;
         println!("{}", html.display());
     } else {
-        tell(&stated);
+        print_statement(&stated);
     }
     if let Err(e) = verdict {
         eprintln_hint!("warning: it does NOT hold: {e} (`simulate privacy verify` refuses it)");

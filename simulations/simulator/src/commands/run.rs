@@ -7,21 +7,21 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use tributary_coordinator::RoundEntry;
-use tributary_data::{Dataset, KeptTokenizers};
+use tributary_data::{Dataset, TokenizerCache};
 use tributary_evidence::charges::planned_epsilon_by_round;
 use tributary_federation::SimulationError;
 use tributary_federation::evidence::RunDir;
-use tributary_federation::rounds::{self, KeptRounds, Setup};
+use tributary_federation::rounds::{self, SavedRounds, Setup};
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers;
 use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_model_files::xgboost;
-use tributary_results::finish::{Ahead, Finish, finish_after};
+use tributary_results::finish::{BackgroundEvaluator, FinishTask, finish_simulated};
 use tributary_results::results_folder::{EVIDENCE, RunFolder};
 use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 use crate::cli::RunArgs;
-use crate::commands::tell;
+use crate::commands::print_summary;
 use crate::plan_report::tuning_plan;
 use crate::tuning_plan::TuningPlan;
 
@@ -40,18 +40,19 @@ pub fn run(args: &RunArgs) -> Result<()> {
         scenario.assets.clone_from(&args.assets);
     }
     if let (Some(program), Some(count)) = (&args.trainer_program, args.trainers) {
-        trainers::train_elsewhere(program, count);
+        trainers::use_proxy(program, count);
     }
-    let (trainer, watched) = (super::trainer(&args.training)?, args.training.progress);
+    let (trainer, progress_format) =
+        (super::configure_trainer(&args.training)?, args.training.progress);
     let started = Instant::now();
-    let _tokenizers = KeptTokenizers::begin();
-    let spinner = watched.steps();
+    let _tokenizers = TokenizerCache::enable();
+    let spinner = progress_format.steps();
     let folder = RunFolder::open(&args.out)?;
     folder.check()?;
-    let Prepared { data, test, declared, remarks } =
-        prepare(&scenario, &folder.making(), &|step| spinner.set_message(step.to_owned()))?;
+    let PreparedTables { data, test, declared, remarks } =
+        prepare(&scenario, &folder.staging_dir(), &|step| spinner.set_message(step.to_owned()))?;
     spinner.finish_and_clear();
-    let chosen = scenario.settle(&declared).map(|chosen| format!("note: {chosen}"));
+    let chosen = scenario.choose_hyperparameters(&declared).map(|chosen| format!("note: {chosen}"));
     remarks.iter().chain(&chosen).for_each(|remark| eprintln!("{remark}"));
     let mut timings = BTreeMap::from([("data".to_owned(), started.elapsed().as_secs_f64())]);
 
@@ -67,7 +68,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
         .map_err(anyhow::Error::msg)?;
     // Remove an earlier run's results only after all checks have passed.
     let data = folder.begin(data, &scenario.inputs())?;
-    folder.note_assets(&data.assets())?;
+    folder.record_assets(&data.assets())?;
     let setup = Setup {
         job: &scenario.job,
         data: &data,
@@ -76,57 +77,58 @@ pub fn run(args: &RunArgs) -> Result<()> {
         seed: scenario.seed,
         conditions: &scenario.conditions,
     };
-    let mut kept = KeptRounds::open(&folder.rounds(), &setup)?;
-    kept.in_words(plan.rounds).iter().for_each(|text| eprintln!("note: {text}"));
-    let (done, earlier) = (kept.rounds(), kept.seconds());
-    let bar = watched.rounds(plan.rounds);
-    bar.go_on(done);
+    let mut saved = SavedRounds::open(&folder.rounds(), &setup)?;
+    saved.describe(plan.rounds).iter().for_each(|text| eprintln!("note: {text}"));
+    let (done, earlier) = (saved.rounds(), saved.seconds());
+    let bar = progress_format.rounds(plan.rounds);
+    bar.resume_at(done);
     let spent = planned_epsilon_by_round(&plan)?;
     let mut observe = |round: &RoundEntry| {
         let epsilon = spent.get(round.round as usize).copied();
         bar.round(round.round + 1, round.survivors.len(), epsilon);
     };
-    let mut doing = |text: &str| bar.set_message(text.to_owned());
-    let mut ahead = Ahead::begin(trainer, &scenario.job, (test, data.assets()));
+    let mut on_status = |text: &str| bar.set_message(text.to_owned());
+    let mut background = BackgroundEvaluator::begin(trainer, &scenario.job, (test, data.assets()));
     let mut show = |plan: &Plan, state: &ModelState| {
-        ahead.iter_mut().for_each(|ahead| ahead.show(plan, state))
+        background.iter_mut().for_each(|background| background.submit(plan, state))
     };
-    let outcome = rounds::run_watched(&setup, &mut kept, &mut observe, &mut doing, &mut show)?;
+    let outcome =
+        rounds::run_resumable(&setup, &mut saved, &mut observe, &mut on_status, &mut show)?;
     bar.finish_and_clear();
     timings.insert("train".into(), started.elapsed().as_secs_f64() + earlier);
 
-    let evidence = folder.making().join(EVIDENCE);
+    let evidence = folder.staging_dir().join(EVIDENCE);
     outcome.evidence.write(&evidence)?;
     let copy = evidence.join("scenario.toml");
-    fs::write(&copy, as_it_was_run(args, &scenario.text))
+    fs::write(&copy, annotated_scenario(args, &scenario.text))
         .with_context(|| format!("cannot write {}", copy.display()))?;
     folder.publish()?;
-    let task = Finish {
-        run: &RunDir::at(&args.out.join(EVIDENCE)),
+    let task = FinishTask {
+        run: &RunDir::new(&args.out.join(EVIDENCE)),
         job: &scenario.job,
         job_path: &scenario.job_path,
         data: &data,
-        out: &folder.making(),
+        out: &folder.staging_dir(),
         trainer,
         timings,
         round_millis: Some(outcome.round_millis),
-        compares: !args.no_comparisons,
+        with_baselines: !args.no_comparisons,
         with_trees: args.with_trees,
         scenario: Some(&scenario),
     };
-    let spinner = watched.steps();
+    let spinner = progress_format.steps();
     let mut progress = |step: &str| spinner.set_message(step.to_owned());
-    let summary = finish_after(&task, ahead, &mut progress)?;
+    let summary = finish_simulated(&task, background, &mut progress)?;
     folder.publish()?;
-    kept.end();
+    saved.end();
     spinner.finish_and_clear();
-    watched.end(&args.out);
-    tell(&summary, &args.out);
+    progress_format.end(&args.out);
+    print_summary(&summary, &args.out);
     Ok(())
 }
 
 /// Returns a scenario's text, preceded by comments with the command-line overrides.
-fn as_it_was_run(args: &RunArgs, text: &str) -> String {
+fn annotated_scenario(args: &RunArgs, text: &str) -> String {
     // Quote the name, so that a line break in it cannot end the comment.
     let name = args.scenario.file_name().unwrap_or_default().to_string_lossy();
     let mut copy =
@@ -140,7 +142,7 @@ fn as_it_was_run(args: &RunArgs, text: &str) -> String {
 }
 
 /// The tables of a scenario, checked.
-struct Prepared {
+struct PreparedTables {
     data: DataDir,
     test: Dataset,
     /// Records of each agency.
@@ -153,20 +155,20 @@ struct Prepared {
 fn prepare(
     scenario: &Scenario,
     out: &Path,
-    tell: &dyn Fn(&str),
-) -> Result<Prepared, SimulationError> {
+    on_status: &dyn Fn(&str),
+) -> Result<PreparedTables, SimulationError> {
     let JobSpec { agencies, data: spec, privacy, .. } = &scenario.job;
     let mut remarks = Vec::new();
-    tell("preparing tables");
-    let data = scenario.data_watched(out, &mut |note| remarks.push(format!("note: {note}")))?;
-    tell("counting records");
-    let tables = data.load(agencies, spec).map_err(|error| scenario.explained(error, spec))?;
+    on_status("preparing tables");
+    let data = scenario.data_with_notes(out, &mut |note| remarks.push(format!("note: {note}")))?;
+    on_status("counting records");
+    let tables = data.load(agencies, spec).map_err(|error| scenario.explain_error(error, spec))?;
     let warnings = tables.check(&scenario.job, &data)?;
     tables.check_test(spec)?;
     remarks.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     let imprecise = xgboost::precision_note(&scenario.job.model, spec);
     remarks.extend(imprecise.map(|note| format!("note: {note}")));
-    Ok(Prepared { data, declared: tables.declared(privacy.mode), test: tables.test, remarks })
+    Ok(PreparedTables { data, declared: tables.declared(privacy.mode), test: tables.test, remarks })
 }
 
 /// Returns a scenario's declared record counts. Reads and checks its tables, and prints any warnings.
@@ -174,13 +176,15 @@ pub fn declared(scenario: &Scenario) -> Result<Vec<u64>> {
     match &scenario.source {
         DataSource::Synthetic(synthetic) => {
             let count = scenario.job.agencies.len();
-            let records = synthetic.records.of(count).map_err(anyhow::Error::msg)?;
+            let records = synthetic.records.expand(count).map_err(anyhow::Error::msg)?;
             Ok(records.into_iter().map(u64::from).collect())
         }
         // The number of text windows or usable rows is known only after the tables are built.
         _ => {
-            let folder = tempfile::tempdir().context("cannot create a temporary folder for the generated tables")?;
-            let Prepared { declared, remarks, .. } = prepare(scenario, folder.path(), &|_| ())?;
+            let folder = tempfile::tempdir()
+                .context("cannot create a temporary folder for the generated tables")?;
+            let PreparedTables { declared, remarks, .. } =
+                prepare(scenario, folder.path(), &|_| ())?;
             remarks.iter().for_each(|remark| eprintln!("{remark}"));
             Ok(declared)
         }

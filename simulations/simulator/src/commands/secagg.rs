@@ -14,7 +14,7 @@ pub fn run(args: &SecaggArgs) -> Result<()> {
     if !args.json {
         println!("{calculation}");
     }
-    let trial = (!args.no_round).then(|| trial_of(args)).transpose()?;
+    let trial = (!args.no_round).then(|| run_trial(args)).transpose()?;
     if args.json {
         let both = serde_json::json!({"calculation": calculation, "round": trial});
         println!("{}", serde_json::to_string_pretty(&both)?);
@@ -24,7 +24,7 @@ pub fn run(args: &SecaggArgs) -> Result<()> {
     Ok(())
 }
 
-fn trial_of(args: &SecaggArgs) -> Result<Trial> {
+fn run_trial(args: &SecaggArgs) -> Result<Trial> {
     let spinner = progress::steps();
     let trial = trial::run(&args.settings, args.threads.unwrap_or_else(cores), &mut |step| {
         spinner.set_message(step.to_owned());

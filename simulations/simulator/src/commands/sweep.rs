@@ -6,12 +6,12 @@ use anyhow::Result;
 use serde::Serialize;
 use tributary_process::shell::quoted;
 use tributary_sweep::cluster::{Submission, kubernetes, slurm};
-use tributary_sweep::experiment::{self, CellsDone, Impossible};
+use tributary_sweep::experiment::{self, CellsDone, InfeasibleCells};
 use tributary_training::compute::{Device, Precision};
 
-use super::experiment::{told, watched};
-use crate::cli::{SweepArgs, Trained, TrainingArgs};
-use crate::progress::Form;
+use super::experiment::{print_result_paths, with_progress};
+use crate::cli::{SweepArgs, TrainingArgs, WithTraining};
+use crate::progress::ProgressFormat;
 
 /// The JSON progress event for a finished cell.
 #[derive(Debug, Serialize)]
@@ -25,31 +25,35 @@ struct Event {
 
 /// Runs a sweep locally, or submits it to a cluster.
 pub fn run(args: &SweepArgs) -> Result<()> {
-    let Trained { options, training } = &args.sweep;
+    let WithTraining { options, training } = &args.sweep;
     if args.cluster.slurm || args.cluster.kubernetes.is_some() {
         return submit(args);
     }
-    let count = |CellsDone { done, of, left }: CellsDone| {
+    let count = |CellsDone { done, total: of, remaining: left }: CellsDone| {
         let left_seconds = left.map(|left| left.as_secs());
         let event = Event { event: "cell", done, of, left_seconds };
         match training.progress {
-            Form::Json => eprintln!("{}", serde_json::to_string(&event).unwrap_or_default()),
+            ProgressFormat::Json => {
+                eprintln!("{}", serde_json::to_string(&event).unwrap_or_default())
+            }
             // A cluster task has no terminal, so write progress to its log.
-            Form::Bar if options.task.is_some() => eprintln!("{done} of {of} cells are done"),
+            ProgressFormat::Bar if options.task.is_some() => {
+                eprintln!("{done} of {of} cells are done")
+            }
             _ => {}
         }
     };
-    let left_out = |Impossible { name, problem }: &Impossible| {
+    let left_out = |InfeasibleCells { name, problem }: &InfeasibleCells| {
         eprintln!("warning: {name} is left out, the others are run: {problem}");
     };
-    let table = watched(training, |trainer, tell| {
+    let table = with_progress(training, |trainer, on_status| {
         let options = (options, args.assets.as_deref());
-        experiment::run_watched(options, trainer, tell, (&count, &left_out))
+        experiment::run_with_listeners(options, trainer, on_status, (&count, &left_out))
     })?;
     training.progress.end(&options.out);
     if let Some(table) = table {
         println!("{table}");
-        told(&options.out, ["results.csv", "results.md"]);
+        print_result_paths(&options.out, ["results.csv", "results.md"]);
     } else {
         println!("This part is done. The last task to finish writes the tables.");
     }
@@ -58,12 +62,12 @@ pub fn run(args: &SweepArgs) -> Result<()> {
 
 /// Submits the sweep to a cluster scheduler.
 fn submit(args: &SweepArgs) -> Result<()> {
-    let SweepArgs { sweep: Trained { options, training }, assets, cluster } = args;
-    let mut words = words(training);
+    let SweepArgs { sweep: WithTraining { options, training }, assets, cluster } = args;
+    let mut arguments = training_arguments(training);
     if let Some(assets) = assets {
-        words.extend(["--assets".to_owned(), path::absolute(assets)?.display().to_string()]);
+        arguments.extend(["--assets".to_owned(), path::absolute(assets)?.display().to_string()]);
     }
-    let sweep = Submission::new(options, words, cluster)?;
+    let sweep = Submission::new(options, arguments, cluster)?;
     let tasks = sweep.tasks();
     if let Some(path) = &cluster.kubernetes {
         kubernetes::write(&sweep, path)?;
@@ -82,14 +86,14 @@ fn submit(args: &SweepArgs) -> Result<()> {
 }
 
 /// Returns the trainer options to pass to each task.
-fn words(training: &TrainingArgs) -> Vec<String> {
+fn training_arguments(training: &TrainingArgs) -> Vec<String> {
     let device = Device::NAMES.iter().find(|name| name.parse() == Ok(training.device));
     let precision = Precision::NAMES.iter().find(|name| name.parse() == Ok(training.precision));
-    let mut words = vec!["--trainer", training.trainer.name()];
-    words.extend(device.iter().flat_map(|name| ["--device", **name]));
-    words.extend(precision.iter().flat_map(|name| ["--precision", **name]));
-    let mut words: Vec<String> = words.into_iter().map(str::to_owned).collect();
+    let mut arguments = vec!["--trainer", training.trainer.name()];
+    arguments.extend(device.iter().flat_map(|name| ["--device", **name]));
+    arguments.extend(precision.iter().flat_map(|name| ["--precision", **name]));
+    let mut arguments: Vec<String> = arguments.into_iter().map(str::to_owned).collect();
     let rows = training.microbatch.map(|rows| ["--microbatch".to_owned(), rows.to_string()]);
-    words.extend(rows.into_iter().flatten());
-    words
+    arguments.extend(rows.into_iter().flatten());
+    arguments
 }

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use tributary_federation::query::catalogue::{self, LocalTable};
-use tributary_value::number::thousands;
-use tributary_value::terminal::{aligned, printable};
+use tributary_value::number::format_thousands;
+use tributary_value::terminal::{align_columns, printable};
 
 use crate::cli::TablesArgs;
 
@@ -45,11 +45,11 @@ fn table_lines(tables: &[LocalTable]) -> Vec<String> {
         rows.push(vec![
             dataset.clone(),
             agency.clone(),
-            thousands(records),
-            thousands(columns.len()),
+            format_thousands(records),
+            format_thousands(columns.len()),
         ]);
     }
-    aligned(&rows, |column| column >= 2)
+    align_columns(&rows, |column| column >= 2)
 }
 
 fn column_lines(tables: &[LocalTable]) -> Vec<String> {
@@ -62,5 +62,5 @@ fn column_lines(tables: &[LocalTable]) -> Vec<String> {
     }
     rows.sort();
     rows.insert(0, ["column", "agency", "holds"].map(str::to_owned).to_vec());
-    aligned(&rows, |_| false)
+    align_columns(&rows, |_| false)
 }

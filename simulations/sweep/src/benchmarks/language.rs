@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use serde_json::json;
 use tributary_federation::error::SimulationError;
 use tributary_federation::trainers::TrainerKind;
-use tributary_results::results_folder::Written;
+use tributary_results::results_folder::WrittenFiles;
 
 use crate::benchmarks::raw_files::prepare;
 use crate::cells::ProgressCallback;
@@ -61,10 +61,10 @@ pub struct Options {
 pub fn run(
     options: &Options,
     trainer: TrainerKind,
-    tell: ProgressCallback<'_>,
+    on_status: ProgressCallback<'_>,
 ) -> Result<String, SimulationError> {
-    let written = Written::results("language", &options.out, &[JSON, TABLE, PLOT])?;
-    tell("preparing the tables");
+    let written = WrittenFiles::open_for_results("language", &options.out, &[JSON, TABLE, PLOT])?;
+    on_status("preparing the tables");
     let script = include_str!("../../../../benchmarks/data/shakespeare.py");
     let (data, _) = prepare((&options.data, FOLDER), &written, script, &AGENCIES)?;
     let (sweep, mut cells) =
@@ -74,7 +74,9 @@ pub fn run(
     let runner = Runner::new(&sweep, &written, trainer)?;
     let earlier = ("tributary/language/v1", "", vec![data.test()]);
     let (runs, failure) =
-        runner.run_by_seed(&cells, earlier, tell, |one, run, tell| runner.train(one, run, tell))?;
+        runner.run_by_seed(&cells, earlier, on_status, |one, run, on_status| {
+            runner.train(one, run, on_status)
+        })?;
     let rows = results::rows(&runs);
     // Baseline rows are found by their mode, which is `none`.
     let bits = |mode: &str| Some(rows.iter().find(|row| row.mode == mode)?.figure("bits")?.0);
@@ -91,7 +93,7 @@ pub fn run(
         table +=
             &format!("Federated without differential privacy: {percent:+.2} % against pooled.\n");
     }
-    let cells = built_in::for_programs(&runs, &cells);
+    let cells = built_in::runs_to_json(&runs, &cells);
     let document = json!({"cells": cells, "federated_over_pooled": ratio});
     let texts = [(TABLE, Some(table.clone())), (PLOT, plot::learning(&rows, &runs))];
     built_in::write(&written, (JSON, &document), texts, failure).map(|()| table)

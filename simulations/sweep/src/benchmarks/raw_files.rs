@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::data::DataDir;
-use tributary_results::results_folder::Written;
+use tributary_results::results_folder::WrittenFiles;
 
 /// Finds the user's folder of raw files: the subfolder `name` of `data`, or `data` itself if it has that name.
 pub(crate) fn raw_files(data: &Path, name: &str) -> Option<PathBuf> {
@@ -15,7 +15,7 @@ pub(crate) fn raw_files(data: &Path, name: &str) -> Option<PathBuf> {
 }
 
 /// Returns the error for missing raw files, which names the guide to obtaining them.
-pub(crate) fn absent(data: &Path, folders: &str, guide: &str) -> SimulationError {
+pub(crate) fn missing_files_error(data: &Path, folders: &str, guide: &str) -> SimulationError {
     let guide = format!("docs/{guide} says where the public files come from");
     SimulationError::Data(format!("{} holds no {folders}; {guide}", data.display()))
 }
@@ -24,12 +24,12 @@ pub(crate) fn absent(data: &Path, folders: &str, guide: &str) -> SimulationError
 /// tables and the script's output.
 pub(crate) fn prepare(
     (data, folder): (&Path, &str),
-    written: &Written,
+    written: &WrittenFiles,
     script: &str,
     arguments: &[&str],
 ) -> Result<(DataDir, Vec<u8>), SimulationError> {
-    let raw =
-        raw_files(data, folder).ok_or_else(|| absent(data, folder, "researchers/language.md"))?;
+    let raw = raw_files(data, folder)
+        .ok_or_else(|| missing_files_error(data, folder, "researchers/language.md"))?;
     written.put_tables("tables", |tables| {
         // Isolated: nothing in the user's folder or variables changes what the script imports.
         let mut python = Command::new("python3");
@@ -41,7 +41,7 @@ pub(crate) fn prepare(
         if output.status.success() {
             return Ok(output.stdout);
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        Err(SimulationError::Data(said.trim_end().lines().last().unwrap_or_default().to_owned()))
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        Err(SimulationError::Data(stderr.trim_end().lines().last().unwrap_or_default().to_owned()))
     })
 }

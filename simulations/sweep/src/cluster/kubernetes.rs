@@ -9,16 +9,16 @@ use std::path::Path;
 use serde_json::json;
 use tributary_federation::error::{SimulationError, replace_file};
 
-use super::{Submission, memory, text, unprintable};
+use super::{Submission, check_memory_size, path_text, unprintable};
 
 /// Maximum restarts of a killed task.
-const RESTARTS: u32 = 3;
+const MAX_RESTARTS: u32 = 3;
 
 /// Exit codes of reported errors, which a restart would only repeat.
-const FAILED: [u8; 2] = [1, 2];
+const FATAL_EXIT_CODES: [u8; 2] = [1, 2];
 
 /// The first line of every generated manifest, which distinguishes it from other files.
-const BEGINNING: &str = "# Written by `simulate sweep --kubernetes`.";
+const MANIFEST_MARKER: &str = "# Written by `simulate sweep --kubernetes`.";
 
 /// Writes the manifest, replacing an earlier generated one.
 ///
@@ -35,11 +35,11 @@ pub fn write(sweep: &Submission<'_>, path: &Path) -> Result<(), SimulationError>
 }
 
 fn is_manifest(path: &Path) -> bool {
-    let mut beginning = [0; BEGINNING.len()];
+    let mut beginning = [0; MANIFEST_MARKER.len()];
     // Read only regular files, because a pipe or device could block.
     path.is_file()
         && File::open(path).and_then(|mut file| file.read_exact(&mut beginning)).is_ok()
-        && beginning.as_slice() == BEGINNING.as_bytes()
+        && beginning.as_slice() == MANIFEST_MARKER.as_bytes()
 }
 
 fn manifest(sweep: &Submission<'_>) -> Result<String, SimulationError> {
@@ -58,16 +58,16 @@ fn manifest(sweep: &Submission<'_>) -> Result<String, SimulationError> {
     let command = command.join(", ");
     let image = scalar(options.image.as_deref().unwrap_or_default())?;
     let claim = scalar(options.claim.as_deref().unwrap_or_default())?;
-    let mount = scalar(&text(mount)?)?;
+    let mount = scalar(&path_text(mount)?)?;
     let at_once = options.at_once.map_or(tasks, |count| count.get().min(tasks));
     let cores = options.cpus_per_task.map(|count| format!("cpu: \"{count}\""));
     // With K, M, G and T Slurm means powers of 1024, and Kubernetes those of 1000.
-    let size = options.memory.as_deref().map(memory).transpose()?;
+    let size = options.memory.as_deref().map(check_memory_size).transpose()?;
     let size = size.map(|size| format!("memory: \"{size}i\""));
     let wanted: Vec<String> = cores.into_iter().chain(size).collect();
     let wanted = wanted.join(", ");
     Ok(format!(
-        r#"{BEGINNING} It is started with: kubectl create -f FILE
+        r#"{MANIFEST_MARKER} It is started with: kubectl create -f FILE
 # Every task trains its part of the cells; the one that is last writes the tables.
 apiVersion: batch/v1
 kind: Job
@@ -77,7 +77,7 @@ spec:
   completionMode: Indexed
   completions: {tasks}
   parallelism: {at_once}
-  backoffLimitPerIndex: {RESTARTS}
+  backoffLimitPerIndex: {MAX_RESTARTS}
   podFailurePolicy:
     rules:
       # An evicted task restarts without counting as a failure.
@@ -100,7 +100,7 @@ spec:
         - name: sweep
           persistentVolumeClaim: {{ claimName: {claim} }}
 "#,
-        failed = json!(FAILED),
+        failed = json!(FATAL_EXIT_CODES),
     ))
 }
 

@@ -14,10 +14,10 @@ use tributary_federation::error::SimulationError;
 use crate::experiment::{self, count_cells};
 
 /// Default maximum number of tasks. Slurm's usual array size limit is one more.
-const MOST: usize = 1000;
+const DEFAULT_MAX_TASKS: usize = 1000;
 
 /// Maximum length of a name. Kubernetes appends a suffix and allows 63 characters.
-const LONGEST: usize = 40;
+const MAX_NAME_LENGTH: usize = 40;
 
 /// The options for running a sweep on a cluster.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -98,19 +98,19 @@ impl<'a> Submission<'a> {
     /// If the file is invalid, or a path cannot be written into a script.
     pub fn new(
         sweep: &experiment::Options,
-        others: Vec<String>,
+        extra_arguments: Vec<String>,
         options: &'a ClusterOptions,
     ) -> Result<Self, SimulationError> {
         let cells = count_cells(sweep)?;
-        let tasks = options.tasks.map_or(MOST, NonZeroUsize::get).min(cells);
+        let tasks = options.tasks.map_or(DEFAULT_MAX_TASKS, NonZeroUsize::get).min(cells);
         let absolute = |path: &Path| std::path::absolute(path).map_err(SimulationError::io(path));
         let paths = [absolute(&sweep.file)?, absolute(&sweep.out)?];
         let mut arguments =
-            vec!["sweep".to_owned(), text(&paths[0])?, "--out".into(), text(&paths[1])?];
+            vec!["sweep".to_owned(), path_text(&paths[0])?, "--out".into(), path_text(&paths[1])?];
         arguments.extend(["--jobs".to_owned(), sweep.jobs.to_string()]);
         arguments.extend(sweep.seeds.iter().flat_map(|n| ["--seeds".to_owned(), n.to_string()]));
         arguments.extend(sweep.quick.then(|| "--quick".to_owned()));
-        arguments.extend(others);
+        arguments.extend(extra_arguments);
         Ok(Self { arguments, name: name(&sweep.file), tasks, paths, options })
     }
 
@@ -121,7 +121,7 @@ impl<'a> Submission<'a> {
 }
 
 /// A path as a text that scripts and manifests can hold.
-fn text(path: &Path) -> Result<String, SimulationError> {
+fn path_text(path: &Path) -> Result<String, SimulationError> {
     let text = path.to_str().filter(|text| !text.contains(unprintable));
     text.map(str::to_owned).ok_or_else(|| {
         let problem = "a cluster gets paths as text: rename what has line breaks or is not UTF-8";
@@ -139,7 +139,7 @@ fn name(file: &Path) -> String {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy().to_lowercase();
     let words = stem.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut name = words.collect::<Vec<_>>().join("-");
-    name.truncate(LONGEST);
+    name.truncate(MAX_NAME_LENGTH);
     // A leading letter is valid for every scheduler.
     match name.starts_with(|c: char| c.is_ascii_lowercase()) {
         true => name.trim_end_matches('-').to_owned(),
@@ -148,7 +148,7 @@ fn name(file: &Path) -> String {
 }
 
 /// A size of memory: a number with K, M, G or T.
-fn memory(size: &str) -> Result<&str, SimulationError> {
+fn check_memory_size(size: &str) -> Result<&str, SimulationError> {
     let number = size.strip_suffix(['K', 'M', 'G', 'T']);
     let right = number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
     let problem = || format!("--memory {size}: a number with K, M, G or T is needed, such as 8G");
@@ -187,17 +187,17 @@ pub(crate) mod tests {
         ] {
             assert_eq!(name(Path::new(file)), expected);
         }
-        assert!(name(Path::new(&"x-".repeat(200))).len() <= LONGEST);
+        assert!(name(Path::new(&"x-".repeat(200))).len() <= MAX_NAME_LENGTH);
     }
 
     #[test]
     fn what_no_script_can_hold_is_refused() {
-        assert!(text(Path::new("/a\nb")).unwrap_err().to_string().contains("line breaks"));
-        assert_eq!(text(Path::new("/a b/\u{e4}'")).unwrap(), "/a b/\u{e4}'");
+        assert!(path_text(Path::new("/a\nb")).unwrap_err().to_string().contains("line breaks"));
+        assert_eq!(path_text(Path::new("/a b/\u{e4}'")).unwrap(), "/a b/\u{e4}'");
         for (size, is_right) in
             [("8G", true), ("500M", true), ("8", false), ("G", false), ("8 G", false)]
         {
-            assert_eq!(memory(size).is_ok(), is_right, "{size}");
+            assert_eq!(check_memory_size(size).is_ok(), is_right, "{size}");
         }
     }
 }

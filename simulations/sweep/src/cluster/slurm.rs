@@ -7,19 +7,19 @@ use std::process::Command;
 
 use tributary_federation::error::SimulationError;
 use tributary_process::shell::quoted;
-use tributary_results::results_folder::{Contents, Written};
+use tributary_results::results_folder::{Contents, WrittenFiles};
 
-use super::{Submission, memory, text};
+use super::{Submission, check_memory_size, path_text};
 
 /// The script's name.
 const SCRIPT: &str = "sweep.sh";
 
 /// Maximum restarts of a killed task.
-const RESTARTS: u32 = 3;
+const MAX_RESTARTS: u32 = 3;
 
 /// The result of a submission.
 #[derive(Debug)]
-pub struct Submitted {
+pub struct SlurmSubmission {
     /// The script. The tasks' logs are written beside it.
     pub script: PathBuf,
     /// The commands that submit it by hand.
@@ -32,31 +32,33 @@ pub struct Submitted {
 ///
 /// # Errors
 /// If the script cannot be written, or Slurm rejects it.
-pub fn submit(sweep: &Submission<'_>) -> Result<Submitted, SimulationError> {
+pub fn submit(sweep: &Submission<'_>) -> Result<SlurmSubmission, SimulationError> {
     let program = std::env::current_exe().map_err(SimulationError::io(Path::new("simulate")))?;
     let folder = sweep.paths[1].join("slurm");
     let script = folder.join(SCRIPT);
-    let lines = write(sweep, &program)?;
+    let lines = render_script(sweep, &program)?;
     let file = (format!("slurm/{SCRIPT}"), lines.into_bytes());
-    Written::by("sweep", &sweep.paths[1])?.put(&Contents::from([file]))?;
-    let (array, last) =
-        (array(sweep), ["--dependency=afterany:".to_owned(), "--output=tables.txt".into()]);
-    let (place, shown) = (quoted(text(&folder)?), array.join(" "));
+    WrittenFiles::open("sweep", &sweep.paths[1])?.put(&Contents::from([file]))?;
+    let (array, last) = (
+        array_arguments(sweep),
+        ["--dependency=afterany:".to_owned(), "--output=tables.txt".into()],
+    );
+    let (place, shown) = (quoted(path_text(&folder)?), array.join(" "));
     let commands = [
         format!("cd {place} && id=$(sbatch --parsable {shown} {SCRIPT})"),
         format!("sbatch {}\"${{id%;*}}\" {} {SCRIPT}", last[0], last[1]),
     ];
     if sweep.options.dry_run {
-        return Ok(Submitted { script, commands, jobs: None });
+        return Ok(SlurmSubmission { script, commands, jobs: None });
     }
     let first = sbatch(&folder, &array)?;
     let [after, output] = last;
     let second = sbatch(&folder, &[format!("{after}{first}"), output])?;
-    Ok(Submitted { script, commands, jobs: Some([first, second]) })
+    Ok(SlurmSubmission { script, commands, jobs: Some([first, second]) })
 }
 
 /// Returns the `sbatch` arguments of the array.
-fn array(sweep: &Submission<'_>) -> [String; 2] {
+fn array_arguments(sweep: &Submission<'_>) -> [String; 2] {
     let at_once = sweep.options.at_once.map_or(String::new(), |count| format!("%{count}"));
     [format!("--array=0-{}{at_once}", sweep.tasks - 1), "--output=task-%a.txt".to_owned()]
 }
@@ -69,23 +71,23 @@ fn sbatch(folder: &Path, arguments: &[String]) -> Result<String, SimulationError
         let advice = "run this where Slurm is, or take --dry-run and the script to it";
         SimulationError::Settings(format!("`sbatch` cannot be started ({e}): {advice}"))
     })?;
-    let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    let decoded = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if !output.status.success() {
-        let said = said(&output.stderr);
-        return Err(SimulationError::Settings(format!("Slurm rejected the sweep: {said}")));
+        let decoded = decoded(&output.stderr);
+        return Err(SimulationError::Settings(format!("Slurm rejected the sweep: {decoded}")));
     }
     // NUMBER, or NUMBER;CLUSTER.
-    Ok(said(&output.stdout).split(';').next().unwrap_or_default().to_owned())
+    Ok(decoded(&output.stdout).split(';').next().unwrap_or_default().to_owned())
 }
 
 /// Returns the text of the script.
-fn write(sweep: &Submission<'_>, program: &Path) -> Result<String, SimulationError> {
+fn render_script(sweep: &Submission<'_>, program: &Path) -> Result<String, SimulationError> {
     let options = sweep.options;
     let mut lines = vec![format!("--job-name={}", sweep.name)];
     lines.extend(["--requeue", "--open-mode=append"].map(str::to_owned));
     lines.extend(options.cpus_per_task.map(|count| format!("--cpus-per-task={count}")));
     if let Some(size) = &options.memory {
-        lines.push(format!("--mem={}", memory(size)?));
+        lines.push(format!("--mem={}", check_memory_size(size)?));
     }
     lines.extend(options.time.iter().map(|time| format!("--time={time}")));
     lines.extend(options.partition.iter().map(|name| format!("--partition={name}")));
@@ -98,7 +100,7 @@ fn write(sweep: &Submission<'_>, program: &Path) -> Result<String, SimulationErr
         return Err(SimulationError::Settings(format!("{line:?}: {problem}")));
     }
     let options: String = lines.iter().map(|line| format!("#SBATCH {line}\n")).collect();
-    let words = [text(program)?].into_iter().chain(sweep.arguments.iter().cloned());
+    let words = [path_text(program)?].into_iter().chain(sweep.arguments.iter().cloned());
     let command = words.map(quoted).collect::<Vec<_>>().join(" ");
     let tasks = sweep.tasks;
     Ok(format!(
@@ -111,7 +113,7 @@ fn write(sweep: &Submission<'_>, program: &Path) -> Result<String, SimulationErr
 code=$?
 
 # Killed, perhaps for want of memory: once more, as finished cells are kept. Cells that fail by themselves would fail again.
-if [ "$code" -gt 128 ] && [ "${{SLURM_RESTART_COUNT:-0}}" -lt {RESTARTS} ]; then
+if [ "$code" -gt 128 ] && [ "${{SLURM_RESTART_COUNT:-0}}" -lt {MAX_RESTARTS} ]; then
     task="${{SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}}${{SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID}}"
     # Slurm ends this script with it.
     scontrol requeue "$task" && sleep 600
@@ -130,7 +132,7 @@ mod tests {
     use crate::cluster::tests::submission;
 
     fn script(options: &ClusterOptions) -> Result<String, SimulationError> {
-        write(&submission(options), Path::new("/opt/sim ulate"))
+        render_script(&submission(options), Path::new("/opt/sim ulate"))
     }
 
     #[test]
@@ -152,7 +154,7 @@ mod tests {
             assert!(head.contains(&format!("\n#SBATCH {line}\n")), "{line}: {head}");
         }
         assert!(body.contains("\"$SLURM_ARRAY_TASK_ID/4\""), "{body}");
-        assert_eq!(array(&submission(&options))[0], "--array=0-3%2");
+        assert_eq!(array_arguments(&submission(&options))[0], "--array=0-3%2");
     }
 
     /// Runs the script in a shell, as the third task of an array and on its own.
@@ -166,8 +168,8 @@ mod tests {
             let mut shell = Command::new("sh");
             shell.arg(&path).env_remove("SLURM_ARRAY_TASK_ID");
             shell.envs(task.map(|task| ("SLURM_ARRAY_TASK_ID", task)));
-            let said = String::from_utf8(shell.output().unwrap().stdout).unwrap();
-            said.lines().map(str::to_owned).collect::<Vec<_>>()
+            let decoded = String::from_utf8(shell.output().unwrap().stdout).unwrap();
+            decoded.lines().map(str::to_owned).collect::<Vec<_>>()
         };
         let alone = run(None);
         assert_eq!(alone[2..4], ["--out", "/data/it's \"$HOME\" `x` $(JOB_COMPLETION_INDEX)"]);

@@ -9,18 +9,18 @@ use serde_json::{Value, json};
 use tributary_federation::error::{self, SimulationError};
 use tributary_federation::result_key;
 use tributary_federation::tables::data::DataDir;
-use tributary_results::results_folder::{Contents, Written};
+use tributary_results::results_folder::{Contents, WrittenFiles};
 
-use super::ended;
+use super::combine_outcomes;
 use super::file::{Sweep, SweepCell};
 use super::plan::{Cell, TrainingMethod};
 use super::results::Run;
-use super::runner::{Finished, Runner, write_jobs};
+use super::runner::{Runner, SweepOutcome, write_jobs};
 use crate::cells::ProgressCallback;
 
 /// Writes a sweep over these tables and its job into the folder `data` of the results, and reads it with its cells.
 pub fn load(
-    written: &Written,
+    written: &WrittenFiles,
     (name, data): (&str, &DataDir),
     [sweep, job]: [&str; 2],
     (seeds, quick): (u32, bool),
@@ -38,38 +38,39 @@ pub fn load(
 
 /// Writes the JSON document and the available tables and plots. `failure` is the cells' error, if any.
 pub fn write(
-    written: &Written,
+    written: &WrittenFiles,
     (name, document): (&str, &impl Serialize),
     texts: impl IntoIterator<Item = (impl Into<String>, Option<String>)>,
     failure: Option<SimulationError>,
 ) -> Result<(), SimulationError> {
     let texts =
         texts.into_iter().filter_map(|(name, text)| Some((name.into(), text?.into_bytes())));
-    let files: Contents = texts.chain([(name.to_owned(), error::json(document)?)]).collect();
-    ended(failure, written.put(&files))
+    let files: Contents =
+        texts.chain([(name.to_owned(), error::to_json_bytes(document)?)]).collect();
+    combine_outcomes(failure, written.put(&files))
 }
 
 /// Returns a cell's name in the output of `language` and `inventory`.
 pub fn kind(cell: &Cell) -> String {
-    if cell.what == TrainingMethod::Federated { cell.label.clone() } else { cell.what.name() }
+    if cell.method == TrainingMethod::Federated { cell.label.clone() } else { cell.method.name() }
 }
 
 /// Runs as `language.json` and `inventory.json` have them.
-pub fn for_programs(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
-    let told = |run: &Run| {
+pub fn runs_to_json(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
+    let exported = |run: &Run| {
         let cell = &cells.iter().find(|one| one.cell.name == run.name)?.cell;
         let (job, mode) = (&cell.job, cell.job.privacy.mode.name().to_owned());
-        let mut told = json!(Run { name: kind(cell), mode, ..run.clone() });
-        told["parameters"] =
+        let mut exported = json!(Run { name: kind(cell), mode, ..run.clone() });
+        exported["parameters"] =
             json!(job.model.parameters(job.data.input_width(), job.data.output_width()));
-        Some(told)
+        Some(exported)
     };
-    runs.iter().filter_map(told).collect()
+    runs.iter().filter_map(exported).collect()
 }
 
 /// The inputs of the cache keys that version 0.1.0 used for `language` and `inventory`: hash domain, cell name suffix
 /// and tables.
-pub type EarlierKeys<'a> = (&'a str, &'a str, Vec<PathBuf>);
+pub type LegacyKeys<'a> = (&'a str, &'a str, Vec<PathBuf>);
 
 impl Runner<'_> {
     /// Trains one cell at a time, in seed order. Results cached by version 0.1.0 are migrated, because they take hours
@@ -77,10 +78,10 @@ impl Runner<'_> {
     pub fn run_by_seed(
         &self,
         cells: &[SweepCell],
-        (domain, suffix, tables): EarlierKeys<'_>,
-        tell: ProgressCallback<'_>,
+        (domain, suffix, tables): LegacyKeys<'_>,
+        on_status: ProgressCallback<'_>,
         train: impl Fn(&SweepCell, &mut Run, ProgressCallback<'_>) -> Result<(), SimulationError> + Sync,
-    ) -> Result<Finished, SimulationError> {
+    ) -> Result<SweepOutcome, SimulationError> {
         let tables =
             tables.iter().map(|path| std::fs::read(path).map_err(SimulationError::io(path)));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
@@ -95,16 +96,16 @@ impl Runner<'_> {
                 self.cache.find::<Run>(&name, &result_key::key(domain, &cell.job, &parts)?)
             {
                 let Run { problem, name, mode, target, key, .. } =
-                    Run::of(&self.sweep.name, cell, &self.key(one)?);
+                    Run::from_cell(&self.sweep.name, cell, &self.key(one)?);
                 let (auc, accuracy) = run.quality.map(|all| (all.auc, all.accuracy)).unzip();
                 let accuracy = accuracy.or(run.accuracy);
                 let run = Run { problem, name, mode, target, key, auc, accuracy, ..run };
-                self.cache.keep(&run.name, &run.key, &run)?;
+                self.cache.store(&run.name, &run.key, &run)?;
             }
         }
         let mut cells: Vec<&SweepCell> = cells.iter().collect();
         cells.sort_by_key(|one| one.cell.seed);
-        self.run(&cells, NonZeroUsize::MIN, (tell, &|_| ()), train)
+        self.run(&cells, NonZeroUsize::MIN, (on_status, &|_| ()), train)
     }
 }
 
@@ -117,7 +118,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         // A folder is in the way of the file.
         std::fs::create_dir(dir.path().join("x.json")).unwrap();
-        let out = Written::by("utility", dir.path()).unwrap();
+        let out = WrittenFiles::open("utility", dir.path()).unwrap();
         let end = |failure: Option<&str>, name| {
             let failure = failure.map(|text| SimulationError::Settings(text.to_owned()));
             write(&out, (name, &"x"), [("x.md", None)], failure).map_err(|error| error.to_string())

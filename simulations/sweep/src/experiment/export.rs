@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::frame::{Column, Frame};
 use super::plan::TrainingMethod;
 use super::results::{self, COLUMNS, FIGURES, Row, Run, settings};
-use super::vary::without;
+use super::vary::strip_settings;
 
 /// A line for each run, with its number and its name.
 pub fn runs(runs: &[Run]) -> Frame {
@@ -46,24 +46,24 @@ fn figures(runs: &[Run]) -> Frame {
         };
         frame.push(name, column);
     }
-    for (name, .., of) in FIGURES {
+    for (name, .., extract) in FIGURES {
         // A run's `sites` field is a map, not a single number.
         let is_new = name != "sites" && COLUMNS.split(',').all(|column| column != name);
-        if is_new && runs.iter().any(|run| of(run).is_some()) {
-            frame.push(name, Column::Real(runs.iter().map(of).collect()));
+        if is_new && runs.iter().any(|run| extract(run).is_some()) {
+            frame.push(name, Column::Real(runs.iter().map(extract).collect()));
         }
     }
     for name in settings(runs) {
         frame.push(
             name,
-            Column::of(runs.iter().map(|run| run.settings.get(name).cloned()).collect()),
+            Column::from_texts(runs.iter().map(|run| run.settings.get(name).cloned()).collect()),
         );
     }
     frame
 }
 
 /// The settings in which runs differ, but for mode and epsilon, which all tables have.
-fn varying(runs: &[Run]) -> BTreeSet<&str> {
+fn varying_settings(runs: &[Run]) -> BTreeSet<&str> {
     let federated = || runs.iter().filter(|run| run.what == TrainingMethod::Federated);
     // Separate `[[vary]]` entries may differ in a setting that only some of them name.
     let named = federated().flat_map(|run| run.given.keys()).map(String::as_str);
@@ -71,12 +71,12 @@ fn varying(runs: &[Run]) -> BTreeSet<&str> {
         let values: BTreeSet<_> = federated().map(|run| setting(run, name)).collect();
         values.len() > 1
     };
-    let found = named.chain(KNOWN).filter(differs);
+    let found = named.chain(RECORDED_SETTINGS).filter(differs);
     found.chain(runs.iter().flat_map(|run| run.settings.keys()).map(String::as_str)).collect()
 }
 
 /// Settings that every federated run records.
-const KNOWN: [&str; 3] = ["rounds", "sampling_rate", "clip_norm"];
+const RECORDED_SETTINGS: [&str; 3] = ["rounds", "sampling_rate", "clip_norm"];
 
 fn setting(run: &Run, name: &str) -> Option<String> {
     let known = match name {
@@ -92,21 +92,23 @@ fn setting(run: &Run, name: &str) -> Option<String> {
 /// A line for each row: means, and the ends of their intervals.
 pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
     let mut frame = Frame::default();
-    let text =
-        |of: &dyn Fn(&Row) -> String| Column::Text(rows.iter().map(|row| Some(of(row))).collect());
-    let real = |of: &dyn Fn(&Row) -> Option<f64>| Column::Real(rows.iter().map(of).collect());
+    let text = |extract: &dyn Fn(&Row) -> String| {
+        Column::Text(rows.iter().map(|row| Some(extract(row))).collect())
+    };
+    let real =
+        |extract: &dyn Fn(&Row) -> Option<f64>| Column::Real(rows.iter().map(extract).collect());
     frame.push("problem", text(&|row| row.problem.clone()));
     frame.push("label", text(&Row::label));
     frame.push("what", text(&|row| row.what.name()));
-    frame.push("mode", text(&|row| without(&row.settings, &row.mode).to_owned()));
+    frame.push("mode", text(&|row| strip_settings(&row.settings, &row.mode).to_owned()));
     frame.push("target", real(&|row| row.target));
     frame.push("epsilon", real(&|row| row.epsilon));
-    for name in varying(runs) {
-        let of = |row: &Row| {
+    for name in varying_settings(runs) {
+        let extract = |row: &Row| {
             // Runs of a row differ in the seed alone.
             runs.iter().find(|run| row.has(run)).and_then(|run| setting(run, name))
         };
-        frame.push(name, Column::of(rows.iter().map(of).collect()));
+        frame.push(name, Column::from_texts(rows.iter().map(extract).collect()));
     }
     let seeds = rows.iter().map(|row| i64::try_from(row.seeds).ok());
     frame.push("seeds", Column::Whole(seeds.collect()));
@@ -185,9 +187,9 @@ mod tests {
     #[test]
     fn a_learning_rate_is_the_one_that_was_listed() {
         let listed = [("learning_rate".to_owned(), "0.1".to_owned())];
-        let of =
+        let extract =
             |run: Run| Run { learning_rate: (0.1, 0.1), settings: listed.clone().into(), ..run };
-        let table = csv(&some().into_iter().map(of).collect::<Vec<_>>());
+        let table = csv(&some().into_iter().map(extract).collect::<Vec<_>>());
         let lines: Vec<Vec<&str>> =
             table.lines().map(|line| line.rsplitn(4, ',').take(3).collect()).collect();
         assert_eq!(lines[0], ["name", "run", "learning_rate"]);
@@ -196,8 +198,8 @@ mod tests {
 
     #[test]
     fn numbers_that_are_learned_have_a_column_of_their_own() {
-        let of = |run: Run| Run { accuracy: None, squared_error: Some(0.25), ..run };
-        let runs: Vec<Run> = some().into_iter().map(of).collect();
+        let extract = |run: Run| Run { accuracy: None, squared_error: Some(0.25), ..run };
+        let runs: Vec<Run> = some().into_iter().map(extract).collect();
         for csv in [super::runs(&runs).csv(), csv(&runs)] {
             let (names, cells) = csv.split_once('\n').unwrap();
             assert!(names.contains("seconds,squared_error,partition.alpha,"), "{csv}");
@@ -213,13 +215,13 @@ mod tests {
 
     #[test]
     fn means_have_every_setting_in_which_runs_differ() {
-        let of = |mode: &str, rounds: u32, clip_norm: f64, listed: &[&str]| Run {
+        let extract = |mode: &str, rounds: u32, clip_norm: f64, listed: &[&str]| Run {
             mode: mode.into(),
             settings: listed.iter().map(|name| ((*name).to_owned(), "1".to_owned())).collect(),
             accuracy: Some(0.5),
             ..Run { rounds, clip_norm, sampling_rate: 0.1, ..Run::default() }
         };
-        let pooled = Run { what: TrainingMethod::Pooled, ..of("none", 0, 0.0, &[]) };
+        let pooled = Run { what: TrainingMethod::Pooled, ..extract("none", 0, 0.0, &[]) };
         let columns = |runs: &[Run]| {
             let csv = means(&intervals::rows(&results::rows(runs)), runs).csv();
             let count = csv.lines().next().unwrap().split(',').count() - 6;
@@ -232,8 +234,8 @@ mod tests {
         };
         // Two lists, of which the second names other rounds and a rate.
         let rate = [("learning_rate".to_owned(), "4".to_owned())].into();
-        let second = Run { given: rate, ..of("b", 20, 1.0, &[]) };
-        let runs = [pooled, of("a", 10, 1.0, &["delta"]), second];
+        let second = Run { given: rate, ..extract("b", 20, 1.0, &[]) };
+        let runs = [pooled, extract("a", 10, 1.0, &["delta"]), second];
         let expected = [
             ["delta", "learning_rate", "rounds", "seeds"],
             ["", "", "", "1"],
@@ -242,7 +244,7 @@ mod tests {
         ];
         let found = columns(&runs);
         assert!(found.iter().zip(expected).all(|(line, all)| line[..4] == all), "{found:?}");
-        let runs = [of("a", 9, 1.0, &["rounds"]), of("b", 9, 2.5, &["rounds"])];
+        let runs = [extract("a", 9, 1.0, &["rounds"]), extract("b", 9, 2.5, &["rounds"])];
         let found = columns(&runs);
         assert_eq!(
             (&found[0][..2], &found[2][..2]),
@@ -264,7 +266,7 @@ mod tests {
         let row = "toy,\"record, partition.alpha 0.1\",federated,record,1,,0.1,2,0.625,-0.9";
         assert!(both.contains(row), "{both}");
         // `what` and `mode` are the same in all tables.
-        assert!(super::csv(&[runs[0].for_programs()]).contains("\ntoy,federated,record,1,0,0.5,"));
+        assert!(super::csv(&[runs[0].for_export()]).contains("\ntoy,federated,record,1,0,0.5,"));
         assert!(csv(&runs[..1]).ends_with(",1,,0.1,1,0.5,,\n"));
     }
 }

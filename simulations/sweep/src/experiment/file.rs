@@ -9,11 +9,11 @@ use toml::{Table, Value};
 use tributary_federation::conditions::Conditions;
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_job::JobSpec;
-use tributary_scenario_loader::keys::{OF_SWEEPS, belongs_to_jobs};
+use tributary_scenario_loader::keys::{SWEEP_KEYS, misplaced_job_key_advice};
 use tributary_scenario_loader::scenario::load_job;
 
 use super::plan::{Cell, Experiment};
-use super::sections::spelt_alike;
+use super::sections::normalise_spelling;
 use super::tables::{Source, Sources, parse};
 
 /// A parsed sweep file.
@@ -59,25 +59,26 @@ impl Sweep {
             path: path.to_owned(),
             problem: problem.to_owned(),
         };
-        let mut said = Table::new();
+        let mut overrides = Table::new();
         if !scenario.contains_key("job") {
-            let explained = |problem| belongs_to_jobs(&text).unwrap_or(problem);
+            let explained = |problem| misplaced_job_key_advice(&text).unwrap_or(problem);
             let experiment = Experiment::parse(&text).map_err(|e| refuse(&path, &explained(e)))?;
             let missing = "scenario: names no file that the cells start from";
             let named = experiment.scenario.as_ref().ok_or_else(|| refuse(&path, missing))?;
             path = path.parent().unwrap_or(Path::new(".")).join(named);
-            said = std::mem::replace(&mut scenario, table(&path, &read_text(&path)?)?);
+            overrides = std::mem::replace(&mut scenario, table(&path, &read_text(&path)?)?);
         }
         // A scenario's sweep settings apply unless the experiment that names it overrides them.
-        let own = OF_SWEEPS.iter().filter_map(|name| scenario.remove_entry(*name));
-        let keys = own.chain(said).collect();
-        let mut experiment = Experiment::of(keys).map_err(|problem| refuse(&path, &problem))?;
-        spelt_alike(&mut scenario);
+        let own = SWEEP_KEYS.iter().filter_map(|name| scenario.remove_entry(*name));
+        let keys = own.chain(overrides).collect();
+        let mut experiment =
+            Experiment::from_table(keys).map_err(|problem| refuse(&path, &problem))?;
+        normalise_spelling(&mut scenario);
         let job = scenario.get("job").and_then(Value::as_str);
         let job = job.ok_or_else(|| refuse(&path, "job: names no file"))?;
         let file = path.parent().unwrap_or(Path::new(".")).join(job);
         let mut job = load_job(&file)?;
-        experiment.not_given = not_given(&table(&file, &read_text(&file)?)?);
+        experiment.not_given = omitted_privacy_keys(&table(&file, &read_text(&file)?)?);
         // Move `rounds` into the job, so that `[[vary]]` can override it.
         if let Some(rounds) = scenario.remove("rounds") {
             let rounds = rounds.as_integer().and_then(|rounds| u32::try_from(rounds).ok());
@@ -112,11 +113,15 @@ impl Sweep {
         }
         let agencies = self.scenario.get("agencies");
         let mut sources = Sources::new(&self.path, agencies);
-        cells.into_iter().map(|cell| self.placed(cell, &mut sources)).collect()
+        cells.into_iter().map(|cell| self.resolve_cell(cell, &mut sources)).collect()
     }
 
     /// Resolves a cell's scenario into its job, conditions and data source.
-    fn placed(&self, cell: Cell, sources: &mut Sources<'_>) -> Result<SweepCell, SimulationError> {
+    fn resolve_cell(
+        &self,
+        cell: Cell,
+        sources: &mut Sources<'_>,
+    ) -> Result<SweepCell, SimulationError> {
         let refuse = |problem| SimulationError::Scenario { path: self.path.clone(), problem };
         let mut scenario = cell.scenario.clone();
         scenario.insert("seed".to_owned(), Value::Integer(i64::from(cell.seed)));
@@ -124,7 +129,7 @@ impl Sweep {
         faultless.remove("faults");
         let text = toml::to_string(&faultless).map_err(|e| refuse(e.to_string()))?;
         let read = parse(&text, &self.path)?;
-        let source = sources.of(scenario, &read)?;
+        let source = sources.source_for(scenario, &read)?;
         // A scenario may have agencies of its own, with thresholds that follow from their number.
         let mut job = JobSpec { agencies: read.job.agencies, ..cell.job.clone() };
         if job.secure_aggregation == self.job.secure_aggregation {
@@ -132,7 +137,7 @@ impl Sweep {
         }
         job.validate_simulated().map_err(|e| refuse(e.to_string()))?;
         let mut trained = job.clone();
-        read.conditions.fit(&mut trained).map_err(refuse)?;
+        read.conditions.apply_to_job(&mut trained).map_err(refuse)?;
         // Faults are checked with the scenario's own rounds. Those after the last round of a shorter job do not happen.
         let conditions = Conditions { faults: source.faults().to_vec(), ..read.conditions };
         Ok(SweepCell { cell: Cell { job: trained, ..cell }, job, conditions, source })
@@ -145,7 +150,7 @@ fn table(path: &Path, text: &str) -> Result<Table, SimulationError> {
 }
 
 /// Returns the privacy settings that the job omits although modes with noise require them.
-fn not_given(job: &Table) -> Vec<&'static str> {
+fn omitted_privacy_keys(job: &Table) -> Vec<&'static str> {
     let privacy = job.get("privacy").and_then(Value::as_table);
     let has = |name: &str| privacy.is_some_and(|privacy| privacy.contains_key(name));
     ["delta"].into_iter().filter(|name| !has(name)).collect()
@@ -181,9 +186,9 @@ mod tests {
 
     #[test]
     fn a_job_is_told_from_a_scenario() {
-        let job = belongs_to_jobs(JOB).unwrap();
+        let job = misplaced_job_key_advice(JOB).unwrap();
         assert!(job.starts_with("is a job: a scenario names it"), "{job}");
-        assert_eq!(belongs_to_jobs(TOY), None);
+        assert_eq!(misplaced_job_key_advice(TOY), None);
     }
 
     #[test]
@@ -260,7 +265,7 @@ mod tests {
         write("s.toml", &format!("job = \"toy-job.toml\"\nseeds = 1\n{partition}\n"));
         let cells = Sweep::load(&dir.path().join("s.toml")).unwrap().cells(None, false).unwrap();
         let data = cells[0].source.data(&dir.path().join("out")).unwrap();
-        let mut places = data.places("north").unwrap().unwrap();
+        let mut places = data.person_positions("north").unwrap().unwrap();
         let rows = places.len();
         places.sort_by(f64::total_cmp);
         places.dedup();
@@ -274,8 +279,8 @@ mod tests {
         let job = JOB.replace(numbers, "").replace("\"record\"", "\"none\"");
         let modes = "seeds = 1\n[[vary]]\nmode = [\"none\", \"record\"]\nepsilon = 2.0";
         let problem = cells_of(&job, modes).unwrap_err().to_string();
-        let said = "privacy.delta: is missing or not a number: mode \"record\" needs it";
-        assert!(problem.contains(said), "{problem}");
+        let overrides = "privacy.delta: is missing or not a number: mode \"record\" needs it";
+        assert!(problem.contains(overrides), "{problem}");
         let chosen = cells_of(&job, &format!("{modes}\nprivacy.delta = 1e-6")).unwrap();
         let clips = chosen.iter().map(|cell| cell.job.privacy.clip_norm).collect::<Vec<_>>();
         assert!(clips.contains(&10.0) && clips.iter().any(|clip| *clip < 10.0), "{clips:?}");

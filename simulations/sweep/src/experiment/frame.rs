@@ -29,7 +29,7 @@ pub struct Frame(Vec<(String, Column)>);
 
 impl Column {
     /// Creates a column from texts. It is numeric if all of them are numbers.
-    pub fn of(texts: Vec<Option<String>>) -> Self {
+    pub fn from_texts(texts: Vec<Option<String>>) -> Self {
         if let Some(whole) = numbers(&texts) {
             return Self::Whole(whole);
         }
@@ -74,15 +74,15 @@ impl Column {
             (Self::Text(cells), ColumnWriter::ByteArrayColumnWriter(writer)) => {
                 let texts: Vec<ByteArray> =
                     cells.iter().flatten().map(|text| ByteArray::from(text.as_str())).collect();
-                writer.write_batch(&texts, Some(&levels(cells)), None)?;
+                writer.write_batch(&texts, Some(&definition_levels(cells)), None)?;
             }
             (Self::Whole(cells), ColumnWriter::Int64ColumnWriter(writer)) => {
                 let numbers: Vec<i64> = cells.iter().copied().flatten().collect();
-                writer.write_batch(&numbers, Some(&levels(cells)), None)?;
+                writer.write_batch(&numbers, Some(&definition_levels(cells)), None)?;
             }
             (Self::Real(cells), ColumnWriter::DoubleColumnWriter(writer)) => {
                 let numbers: Vec<f64> = cells.iter().copied().flatten().collect();
-                writer.write_batch(&numbers, Some(&levels(cells)), None)?;
+                writer.write_batch(&numbers, Some(&definition_levels(cells)), None)?;
             }
             _ => return Err(Error::General("a column of another type".to_owned())),
         }
@@ -148,7 +148,7 @@ fn numbers<N: FromStr>(texts: &[Option<String>]) -> Option<Vec<Option<N>>> {
 }
 
 /// Returns Parquet's definition levels, which mark the cells that are present.
-fn levels<T>(cells: &[Option<T>]) -> Vec<i16> {
+fn definition_levels<T>(cells: &[Option<T>]) -> Vec<i16> {
     cells.iter().map(|cell| i16::from(cell.is_some())).collect()
 }
 
@@ -162,9 +162,9 @@ mod tests {
     fn frame() -> Frame {
         let text = |text: &str| Some(text.to_owned());
         let mut frame = Frame::default();
-        frame.push("what", Column::of(vec![text("a, \"b\""), None]));
-        frame.push("partition.alpha", Column::of(vec![text("0.1"), text("1")]));
-        frame.push("agencies", Column::of(vec![text("4"), None]));
+        frame.push("what", Column::from_texts(vec![text("a, \"b\""), None]));
+        frame.push("partition.alpha", Column::from_texts(vec![text("0.1"), text("1")]));
+        frame.push("agencies", Column::from_texts(vec![text("4"), None]));
         frame
     }
 
@@ -172,7 +172,7 @@ mod tests {
     fn columns_have_one_type() {
         let csv = "what,partition.alpha,agencies\n\"a, \"\"b\"\"\",0.1,4\n,1,\n";
         assert_eq!(frame().csv(), csv);
-        assert_eq!(Column::of(vec![None]), Column::Whole(vec![None]));
+        assert_eq!(Column::from_texts(vec![None]), Column::Whole(vec![None]));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use statrs::distribution::{ContinuousCDF, StudentsT};
 
-use super::results::{Row, Run, moments};
+use super::results::{Row, Run, mean_and_deviation};
 
 /// Returns the half-width of the interval around the mean of `count` values, or 0 for a single value.
 ///
@@ -32,7 +32,7 @@ pub fn curve(runs: &[&Run]) -> Vec<(u32, f64, f64)> {
         let of =
             |run: &&Run| run.curve.iter().find(|(at, _)| *at == round).map(|(_, value)| *value);
         let values = [first].into_iter().chain(others).map(of).collect::<Option<Vec<f64>>>()?;
-        let (mean, deviation) = moments(&values);
+        let (mean, deviation) = mean_and_deviation(&values);
         Some((round, mean, half_width(deviation, values.len())))
     };
     first.curve.iter().filter_map(|(round, _)| at(*round)).collect()

@@ -8,7 +8,7 @@ pub(crate) mod built_in;
 pub(crate) mod export;
 pub(crate) mod file;
 pub(crate) mod frame;
-mod impossible;
+mod infeasible;
 mod intervals;
 pub(crate) mod plan;
 pub(crate) mod plot;
@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_federation::error::SimulationError;
 use tributary_federation::trainers::TrainerKind;
-use tributary_results::results_folder::{Contents, Written};
+use tributary_results::results_folder::{Contents, WrittenFiles};
 
 use crate::cells::ProgressCallback;
 use file::{Sweep, SweepCell};
@@ -33,7 +33,7 @@ use results::Run;
 use runner::{Runner, write_jobs};
 
 pub use crate::cells::CellsDone;
-pub use impossible::Impossible;
+pub use infeasible::InfeasibleCells;
 pub use task::Task;
 
 /// Names of the tables and plots.
@@ -87,73 +87,75 @@ impl Options {
 pub fn run(
     options: &Options,
     trainer: TrainerKind,
-    tell: ProgressCallback<'_>,
+    on_status: ProgressCallback<'_>,
 ) -> Result<Option<String>, SimulationError> {
-    run_watched((options, None), trainer, tell, (&|_| (), &|_| ()))
+    run_with_listeners((options, None), trainer, on_status, (&|_| (), &|_| ()))
 }
 
 /// Callbacks for finished cells and for infeasible ones.
-pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&Impossible));
+pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&InfeasibleCells));
 
 /// Like [`run`], with an optional folder of public files that overrides the scenario's. `count` is called after each
 /// finished cell, and `left_out` for each infeasible cell before training starts.
 ///
 /// # Errors
 /// As [`run`].
-pub fn run_watched(
+pub fn run_with_listeners(
     (options, assets): (&Options, Option<&Path>),
     trainer: TrainerKind,
-    tell: ProgressCallback<'_>,
+    on_status: ProgressCallback<'_>,
     (count, left_out): Listeners<'_>,
 ) -> Result<Option<String>, SimulationError> {
     let sweep = Sweep::load(&options.file)?.with_assets(assets)?;
     let cells = options.cells(&sweep)?;
-    let (out, written) = (&options.out, Written::by("sweep", &options.out)?);
+    let (out, written) = (&options.out, WrittenFiles::open("sweep", &options.out)?);
     written.check(&RESULTS.map(str::to_owned))?;
-    tell("preparing the tables");
+    on_status("preparing the tables");
     let runner = Runner::new(&sweep, &written, trainer)?;
-    let is_trained = |one: &SweepCell| runner.kept(one).is_ok_and(|run| run.is_some());
-    let (cells, impossible) = impossible::sort_out(cells, (out, trainer), is_trained)?;
+    let is_trained = |one: &SweepCell| runner.cached_run(one).is_ok_and(|run| run.is_some());
+    let (cells, impossible) = infeasible::split_feasible(cells, (out, trainer), is_trained)?;
     impossible.iter().for_each(left_out);
     write_jobs(&written, &cells)?;
     let has = |at: usize| options.task.is_none_or(|task| task.has(at));
     let own = cells.iter().enumerate().filter(|(at, _)| has(*at)).map(|(_, one)| one);
-    let kept = || -> Result<Vec<Run>, SimulationError> {
-        cells.iter().filter_map(|one| runner.kept(one).transpose()).collect()
+    let cached_runs = || -> Result<Vec<Run>, SimulationError> {
+        cells.iter().filter_map(|one| runner.cached_run(one).transpose()).collect()
     };
     if options.task.is_none() {
         // Write the cached results first, so that they are available even if this run does not finish.
-        let mut runs = kept()?;
+        let mut runs = cached_runs()?;
         if !runs.is_empty() && runs.len() < cells.len() {
             write(&written, &mut runs, &cells, &impossible)?;
         }
     }
     let own: Vec<&SweepCell> = own.collect();
     let (mut runs, mut failure) =
-        runner.run(&own, options.jobs, (tell, count), |one, run, tell| {
-            runner.train(one, run, tell)
+        runner.run(&own, options.jobs, (on_status, count), |one, run, on_status| {
+            runner.train(one, run, on_status)
         })?;
     if options.task.is_some() {
         runs = Vec::new();
         for one in &cells {
-            match runner.kept(one)? {
+            match runner.cached_run(one)? {
                 Some(run) => runs.push(run),
                 // Do not wait for failed cells.
                 None if runner.cache.has_failed(&one.cell.name, &runner.key(one)?) => {}
                 None => return failure.map_or(Ok(None), Err),
             }
         }
-        let (failed, of) = (cells.len() - runs.len(), cells.len());
+        let (failed, total) = (cells.len() - runs.len(), cells.len());
         if failure.is_none() && failed > 0 {
-            let text = format!("{failed} of {of} cells failed in other tasks, which say why");
+            let text = format!("{failed} of {total} cells failed in other tasks, which say why");
             failure = Some(SimulationError::Settings(text));
         }
     }
     let table = write(&written, &mut runs, &cells, &impossible);
     if table.is_ok() && runs.len() == cells.len() {
-        runner.cache.tidy(&cells.iter().map(|one| one.cell.name.as_str()).collect::<Vec<_>>());
+        runner
+            .cache
+            .remove_leftovers(&cells.iter().map(|one| one.cell.name.as_str()).collect::<Vec<_>>());
     }
-    ended(failure, table.map(Some))
+    combine_outcomes(failure, table.map(Some))
 }
 
 /// Number of cells that a file has.
@@ -166,7 +168,7 @@ pub fn count_cells(options: &Options) -> Result<usize, SimulationError> {
 
 /// Combines the cells' failure with the outcome of writing the results. A full disk often causes both, and both are
 /// reported.
-fn ended<T>(
+fn combine_outcomes<T>(
     failure: Option<SimulationError>,
     written: Result<T, SimulationError>,
 ) -> Result<T, SimulationError> {
@@ -181,10 +183,10 @@ fn ended<T>(
 
 /// Writes the results: runs and means for programs, a table and plots for people. Returns the table.
 fn write(
-    written: &Written,
+    written: &WrittenFiles,
     runs: &mut [Run],
     cells: &[SweepCell],
-    impossible: &[Impossible],
+    impossible: &[InfeasibleCells],
 ) -> Result<String, SimulationError> {
     let given: BTreeMap<&str, _> =
         cells.iter().map(|one| (one.cell.name.as_str(), &one.cell.given)).collect();
@@ -198,15 +200,15 @@ fn write(
         table +=
             "± is half of the 95 % confidence interval of a mean over the seeds (Student's t).\n";
     }
-    for Impossible { name, problem } in impossible {
+    for InfeasibleCells { name, problem } in impossible {
         table += &format!("\nLeft out: {name}: {problem}\n");
     }
-    let told: Vec<Run> = runs.iter().map(Run::for_programs).collect();
-    let lines: Result<Vec<String>, _> = told.iter().map(serde_json::to_string).collect();
+    let exported: Vec<Run> = runs.iter().map(Run::for_export).collect();
+    let lines: Result<Vec<String>, _> = exported.iter().map(serde_json::to_string).collect();
     let lines = lines.map_err(SimulationError::settings)?;
     let mut files = vec![
         ("results.md", table.clone()),
-        ("results.csv", export::csv(&told)),
+        ("results.csv", export::csv(&exported)),
         ("results.jsonl", lines.join("\n") + "\n"),
         ("means.csv", export::means(&rows, runs).csv()),
     ];
@@ -219,7 +221,7 @@ fn write(
     let files = files.into_iter().map(|(name, text)| (name.to_owned(), text.into_bytes()));
     let mut files: Contents = files.collect();
     for (name, frame) in
-        [("results.parquet", export::runs(&told)), ("rounds.parquet", export::rounds(runs))]
+        [("results.parquet", export::runs(&exported)), ("rounds.parquet", export::rounds(runs))]
     {
         let bytes = frame.parquet().map_err(|e| SimulationError::results(name, e))?;
         files.insert(name.to_owned(), bytes);

@@ -8,11 +8,11 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
-use tributary_analysis::baselines::{Contest, Passes};
+use tributary_analysis::baselines::{BaselineModels, Passes};
 use tributary_job::JobSpec;
 
 use super::sections;
-use super::vary::{combined, variants};
+use super::vary::{apply_to_job, variants};
 
 /// The sweep settings of a file.
 #[derive(Debug, Default, Deserialize)]
@@ -26,7 +26,7 @@ pub struct Experiment {
     /// The baselines to train, without federation or privacy.
     compare: Vec<TrainingMethod>,
     /// The models used for baselines. With `same-network`, each is trained once rather than per seed.
-    pub comparisons: Contest,
+    pub comparisons: BaselineModels,
     /// Training schedules that replace `comparisons` for text models.
     passes: BTreeMap<TrainingMethod, Passes>,
     /// Approximate number of points on a learning curve; 0 for none.
@@ -58,16 +58,16 @@ impl Default for Seeds {
 }
 
 /// Maximum seeds per cell. All runs are held in memory before the first starts.
-const MOST: u32 = 10_000;
+const MAX_SEEDS: u32 = 10_000;
 
 /// Factor by which `--quick` reduces the rounds.
-const QUICK: u32 = 10;
+const QUICK_ROUNDS_DIVISOR: u32 = 10;
 
 /// Returns the seeds `0..count`.
-fn first(count: u32) -> Result<Vec<u32>, String> {
-    match count <= MOST {
+fn first_seeds(count: u32) -> Result<Vec<u32>, String> {
+    match count <= MAX_SEEDS {
         true => Ok((0..count).collect()),
-        false => Err(format!("seeds: {count} are too many: {MOST} at most")),
+        false => Err(format!("seeds: {count} are too many: {MAX_SEEDS} at most")),
     }
 }
 
@@ -100,7 +100,7 @@ pub struct Cell {
     pub name: String,
     /// The mode or algorithm, followed by the varied settings other than epsilon.
     pub label: String,
-    pub what: TrainingMethod,
+    pub method: TrainingMethod,
     pub job: JobSpec,
     /// Seed of sampling and noise.
     pub seed: u32,
@@ -128,7 +128,7 @@ impl Experiment {
     }
 
     /// Parses the sweep keys of a scenario file.
-    pub fn of(keys: Table) -> Result<Self, String> {
+    pub fn from_table(keys: Table) -> Result<Self, String> {
         if keys.get("vary").is_some_and(Value::is_table) {
             return Err("vary: there may be several: write [[vary]] and not [vary]".into());
         }
@@ -140,7 +140,7 @@ impl Experiment {
         if self.compare.contains(&TrainingMethod::Federated) {
             return Err("compare: \"pooled\", \"alone\" or \"cyclic\"".into());
         }
-        match self.passes.keys().any(|what| *what > TrainingMethod::Alone) {
+        match self.passes.keys().any(|method| *method > TrainingMethod::Alone) {
             true => Err("passes: \"pooled\" or \"alone\"".into()),
             false => Ok(self),
         }
@@ -149,9 +149,9 @@ impl Experiment {
     /// Shortens a cell for `--quick`.
     pub fn shorten(&self, cell: &mut Cell) -> Result<(), String> {
         if let Some(piece) = &self.quick {
-            cell.job = combined(&as_table(&cell.job)?, piece.clone())?;
-        } else if cell.what == TrainingMethod::Federated {
-            cell.job.choose_rounds((cell.job.training.rounds / QUICK).max(2));
+            cell.job = apply_to_job(&as_table(&cell.job)?, piece.clone())?;
+        } else if cell.method == TrainingMethod::Federated {
+            cell.job.choose_rounds((cell.job.training.rounds / QUICK_ROUNDS_DIVISOR).max(2));
         }
         cell.passes.iter_mut().for_each(|passes| passes.count = NonZeroU32::MIN);
         Ok(())
@@ -167,8 +167,8 @@ impl Experiment {
         seeds: Option<u32>,
     ) -> Result<Vec<Cell>, String> {
         let seeds: Vec<u32> = match (seeds, &self.seeds) {
-            (Some(count), _) => first(count)?,
-            (None, Seeds::Count(count)) => first(*count)?,
+            (Some(count), _) => first_seeds(count)?,
+            (None, Seeds::Count(count)) => first_seeds(*count)?,
             (None, Seeds::These(seeds)) => {
                 // A repeated seed adds no information and would make intervals too narrow.
                 let mut seen = BTreeSet::new();
@@ -200,9 +200,9 @@ impl Experiment {
             return Err(format!("vary: {:?} {problem}", pair[0].name));
         }
         let first = rows.first().map(|row| (row.scenario.clone(), row.settings.clone()));
-        let (first, mut of_tables) = first.unwrap_or_default();
-        let undisturbed = sections::undisturbed(first, scenario);
-        of_tables.retain(|name, _| sections::is_of_tables(name));
+        let (first, mut data_settings) = first.unwrap_or_default();
+        let undisturbed = sections::baseline_scenario(first, scenario);
+        data_settings.retain(|name, _| sections::affects_tables(name));
         let seeded = |cell: &Cell| -> Vec<Cell> {
             let with = |seed: &u32| {
                 let mut cell = Cell { seed: *seed, ..cell.clone() };
@@ -215,14 +215,15 @@ impl Experiment {
             seeds.iter().map(with).collect()
         };
         let mut cells = Vec::new();
-        for &what in &self.compare {
-            let (job, label) = (combined(&base, plain.clone())?, "none".to_owned());
+        for &method in &self.compare {
+            let (job, label) = (apply_to_job(&base, plain.clone())?, "none".to_owned());
             let (name, passes) =
-                (format!("{name}-{}", what.name()), self.passes.get(&what).copied());
+                (format!("{name}-{}", method.name()), self.passes.get(&method).copied());
             let (settings, given, scenario) =
-                (of_tables.clone(), BTreeMap::new(), undisturbed.clone());
-            let cell = Cell { name, label, what, job, seed: 0, settings, given, scenario, passes };
-            cells.extend(if self.comparisons == Contest::Best {
+                (data_settings.clone(), BTreeMap::new(), undisturbed.clone());
+            let cell =
+                Cell { name, label, method, job, seed: 0, settings, given, scenario, passes };
+            cells.extend(if self.comparisons == BaselineModels::Best {
                 seeded(&cell)
             } else {
                 vec![cell]
@@ -253,8 +254,8 @@ mod tests {
             let lists = format!("partition.alpha = {alphas}\nrounds = [3, 4]");
             let text = format!("compare = [\"alone\"]\n[[vary]]\nmode = \"none\"\n{lists}");
             let cells = Experiment::parse(&text).unwrap().cells("toy", &job, &scenario, None);
-            let Cell { what, settings, .. } = cells.unwrap().swap_remove(0);
-            Row { what, settings, ..Row::default() }.label()
+            let Cell { method, settings, .. } = cells.unwrap().swap_remove(0);
+            Row { what: method, settings, ..Row::default() }.label()
         };
         assert_eq!(label("[0.1, 100]"), "each alone, no privacy, partition.alpha 0.1");
         assert_eq!(label("[100, 0.1]"), "each alone, no privacy, partition.alpha 100");

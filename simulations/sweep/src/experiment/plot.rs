@@ -1,7 +1,7 @@
 //! Renders plots of a sweep's results, each as its own file. A plot without data is omitted.
 
 use tributary_render::chart::{Chart, Mark};
-use tributary_results::report::ends;
+use tributary_results::report::min_max;
 
 use super::intervals;
 use super::plan::TrainingMethod;
@@ -18,8 +18,8 @@ pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String
             Some(Mark { series: heading.to_owned(), ..mark(&name, row.figure(figure)?) })
         }));
     }
-    chart.range = Some(ends(spreads(&chart)));
-    Some(chart.picture(&[format!("Mean and {spread} over the seeds.")]))
+    chart.range = Some(min_max(spreads(&chart)));
+    Some(chart.to_svg_file(&[format!("Mean and {spread} over the seeds.")]))
 }
 
 /// Quality against epsilon, a line for each mode.
@@ -37,7 +37,7 @@ pub fn against_epsilon(rows: &[Row]) -> Option<String> {
             TrainingMethod::Federated => "federated, no privacy".to_owned(),
             _ => row.label(),
         };
-        chart.levels.push(Mark::new(name, row.quality().0.0, 3));
+        chart.reference_lines.push(Mark::new(name, row.quality().0.0, 3));
     }
     Some(lines(chart, "A line for each privacy mode; the grey levels are without privacy."))
 }
@@ -45,7 +45,7 @@ pub fn against_epsilon(rows: &[Row]) -> Option<String> {
 /// How the models of each row learned, by the share of their rounds that is done.
 pub fn learning(rows: &[Row], runs: &[Run]) -> Option<String> {
     let chart = Chart::new(title(rows.first()?), "% of its training");
-    let mut chart = Chart { is_numbered: true, ..chart };
+    let mut chart = Chart { has_numeric_axis: true, ..chart };
     for row in rows {
         let curve = intervals::curve(&runs.iter().filter(|run| row.has(run)).collect::<Vec<_>>());
         let all = curve.last().map_or(1.0, |(round, ..)| f64::from(*round));
@@ -61,19 +61,20 @@ pub fn learning(rows: &[Row], runs: &[Run]) -> Option<String> {
 /// Renders a line chart. Intervals may extend the axis by the range of the values on each side, and are clipped beyond
 /// that.
 fn lines(mut chart: Chart, below: &str) -> String {
-    let values = || chart.marks.iter().chain(&chart.levels).filter_map(|mark| mark.value);
-    let ((low, high), (least, most)) = (ends(values()), ends(spreads(&chart).chain(values())));
+    let values = || chart.marks.iter().chain(&chart.reference_lines).filter_map(|mark| mark.value);
+    let ((low, high), (least, most)) =
+        (min_max(values()), min_max(spreads(&chart).chain(values())));
     let room = (high - low).max(0.02);
     chart.range = Some((least.max(low - room), most.min(high + room)));
-    chart.picture(&[below.to_owned()])
+    chart.to_svg_file(&[below.to_owned()])
 }
 
 fn spreads(chart: &Chart) -> impl Iterator<Item = f64> {
-    chart.marks.iter().filter_map(|mark| mark.within).flat_map(<[f64; 2]>::from)
+    chart.marks.iter().filter_map(|mark| mark.bounds).flat_map(<[f64; 2]>::from)
 }
 
 fn mark(group: &str, (mean, spread): (f64, f64)) -> Mark {
-    Mark::new(group, mean, 3).within("from", (mean - spread, mean + spread))
+    Mark::new(group, mean, 3).with_interval("from", (mean - spread, mean + spread))
 }
 
 fn title(row: &Row) -> String {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::SQUARED_ERROR;
 
 use super::plan::{Cell, TrainingMethod};
-use super::vary::{self, without};
+use super::vary::{self, strip_settings};
 
 /// Fields of a run that are columns of the table for programs.
 pub const COLUMNS: &str = "problem,what,mode,target,seed,accuracy,auc,bits,epsilon,delta,\
@@ -106,11 +106,11 @@ pub struct Run {
 
 impl Run {
     /// Creates a cell's run without measurements. `problem` is the name of its sweep.
-    pub fn of(problem: &str, cell: &Cell, key: &str) -> Self {
+    pub fn from_cell(problem: &str, cell: &Cell, key: &str) -> Self {
         Self {
             problem: problem.to_owned(),
             name: cell.name.clone(),
-            what: cell.what,
+            what: cell.method,
             mode: cell.label.clone(),
             settings: cell.settings.clone(),
             seed: cell.seed,
@@ -126,12 +126,12 @@ impl Run {
     /// Mean over the agencies of the accuracy on their own held-out records.
     fn mean_of_sites(&self) -> Option<f64> {
         let accuracies: Vec<f64> = self.sites.values().map(|site| site.accuracy).collect();
-        (!accuracies.is_empty()).then(|| moments(&accuracies).0)
+        (!accuracies.is_empty()).then(|| mean_and_deviation(&accuracies).0)
     }
 
     /// Returns a copy for export, whose `mode` omits the settings because they have their own columns.
-    pub fn for_programs(&self) -> Self {
-        Self { mode: without(&self.settings, &self.mode).to_owned(), ..self.clone() }
+    pub fn for_export(&self) -> Self {
+        Self { mode: strip_settings(&self.settings, &self.mode).to_owned(), ..self.clone() }
     }
 }
 
@@ -184,7 +184,7 @@ impl Row {
             TrainingMethod::Cyclic => "cyclic",
             TrainingMethod::Federated => return self.mode.clone(),
         };
-        format!("{what}, no privacy{}", vary::in_words(&self.settings))
+        format!("{what}, no privacy{}", vary::label_suffix(&self.settings))
     }
 
     /// Whether a run belongs to it.
@@ -213,7 +213,7 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
         let group: Vec<&Run> = runs.iter().filter(|run| row.has(run)).collect();
         let all = |value: &dyn Fn(&Run) -> Option<f64>| {
             let values: Option<Vec<f64>> = group.iter().map(|run| value(run)).collect();
-            values.map(|values| moments(&values))
+            values.map(|values| mean_and_deviation(&values))
         };
         row.seeds = group.len();
         row.figures = FIGURES.iter().map(|(name, .., of)| (*name, all(of))).collect();
@@ -305,9 +305,10 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
         for (agency, sites) in of_agency {
             let accuracies: Vec<f64> = sites.iter().map(|site| site.accuracy * 100.0).collect();
             let aucs: Option<Vec<f64>> = sites.iter().map(|site| site.auc).collect();
-            let auc = aucs.map_or(String::new(), |aucs| format!(", {:.3}", moments(&aucs).0));
+            let auc =
+                aucs.map_or(String::new(), |aucs| format!(", {:.3}", mean_and_deviation(&aucs).0));
             let line = lines.entry(agency).or_insert_with(|| vec![agency.clone()]);
-            line.push(format!("{:.1}{auc}", moments(&accuracies).0));
+            line.push(format!("{:.1}{auc}", mean_and_deviation(&accuracies).0));
         }
     }
     let header: Vec<&str> = header.iter().map(String::as_str).collect();
@@ -332,7 +333,7 @@ fn table(header: &[&str], lines: &[Vec<String>]) -> String {
 }
 
 /// Mean and standard deviation of a sample (n - 1).
-pub fn moments(values: &[f64]) -> (f64, f64) {
+pub fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
     let n = values.len() as f64;
     let mean = values.iter().sum::<f64>() / n;
     let squares: f64 = values.iter().map(|v| (v - mean).powi(2)).sum();

@@ -5,8 +5,8 @@
 use std::num::NonZeroUsize;
 use std::time::Instant;
 
-use tributary_analysis::baselines::{self, Contest, Passes};
-use tributary_analysis::personal::together;
+use tributary_analysis::baselines::{self, BaselineModels, Passes};
+use tributary_analysis::personal::average_evaluations;
 use tributary_coordinator::RoundEntry;
 use tributary_data::Dataset;
 use tributary_evidence::charges::epsilon_by_round;
@@ -17,27 +17,27 @@ use tributary_federation::rounds::Setup;
 use tributary_federation::tables::data::{Tables, all_rows};
 use tributary_federation::trainers::{self, TrainerKind, with_all_cores};
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
-use tributary_results::results_folder::{Contents, Written};
+use tributary_results::results_folder::{Contents, WrittenFiles};
 use tributary_results::summary::RoundMillis;
 use tributary_training::{Evaluation, Trainer, evaluate};
 
 use super::file::{Sweep, SweepCell};
 use super::plan::{Cell, TrainingMethod};
 use super::results::{Run, Site};
-use crate::cells::{CellsDone, ProgressCallback, ResultCache, Trained};
+use crate::cells::{CellsDone, ProgressCallback, ResultCache, TrainedFederation};
 
 /// Default approximate number of points on a learning curve.
-const CURVE: u32 = 10;
+const DEFAULT_CURVE_POINTS: u32 = 10;
 
 /// The runs that have a result, and how many failed and why.
-pub type Finished = (Vec<Run>, Option<SimulationError>);
+pub type SweepOutcome = (Vec<Run>, Option<SimulationError>);
 
 /// The state shared by all cells of a sweep.
 #[derive(Debug)]
 pub struct Runner<'a> {
     pub sweep: &'a Sweep,
     /// The results folder.
-    written: &'a Written,
+    written: &'a WrittenFiles,
     pub cache: ResultCache,
     pub trainer: TrainerKind,
 }
@@ -46,7 +46,7 @@ impl<'a> Runner<'a> {
     /// Creates a runner that uses the results folder's cache.
     pub fn new(
         sweep: &'a Sweep,
-        written: &'a Written,
+        written: &'a WrittenFiles,
         trainer: TrainerKind,
     ) -> Result<Self, SimulationError> {
         Ok(Self { sweep, written, cache: ResultCache::new(written.root())?, trainer })
@@ -55,10 +55,10 @@ impl<'a> Runner<'a> {
     /// Hash of all that the result of a cell depends on.
     pub fn key(&self, one: &SweepCell) -> Result<String, SimulationError> {
         let (SweepCell { cell, conditions, .. }, sweep) = (one, &self.sweep.name);
-        let name = match (cell.what, cell.passes, self.sweep.experiment.comparisons) {
+        let name = match (cell.method, cell.passes, self.sweep.experiment.comparisons) {
             (TrainingMethod::Federated, ..) => cell.name.clone(),
             (what, Some(passes), _) => format!("{sweep} {what:?} {passes:?}"),
-            (_, None, Contest::SameNetwork) => sweep.clone(),
+            (_, None, BaselineModels::SameNetwork) => sweep.clone(),
             (what, None, contest) => format!("{sweep} {what:?} {contest:?}"),
         };
         let tables = one.source.digest(self.written.root())?;
@@ -72,13 +72,18 @@ impl<'a> Runner<'a> {
         let others = (usual != *conditions).then(|| format!("{conditions:?}"));
         // A baseline's result stores its settings, so they enter the key. A federated cell's name already contains
         // them.
-        let is_told = cell.what != TrainingMethod::Federated && !cell.settings.is_empty();
-        let settings = is_told.then(|| format!("{:?}", cell.settings));
+        let includes_settings =
+            cell.method != TrainingMethod::Federated && !cell.settings.is_empty();
+        let settings = includes_settings.then(|| format!("{:?}", cell.settings));
         // Preserve the keys of results cached before the `curve` setting existed.
         let experiment = &self.sweep.experiment;
-        let before = if matches!(experiment.comparisons, Contest::SameNetwork) { 0 } else { CURVE };
-        let points = experiment.curve.unwrap_or(CURVE);
-        let has_other_curve = cell.what == TrainingMethod::Federated && points != before;
+        let before = if matches!(experiment.comparisons, BaselineModels::SameNetwork) {
+            0
+        } else {
+            DEFAULT_CURVE_POINTS
+        };
+        let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
+        let has_other_curve = cell.method == TrainingMethod::Federated && points != before;
         let curve = has_other_curve.then(|| format!("curve {points}"));
         let further = [&faults, &others, &settings, &curve];
         parts.extend(further.into_iter().filter_map(|part| part.as_deref()));
@@ -87,7 +92,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Returns a cell's cached result, if any.
-    pub fn kept(&self, one: &SweepCell) -> Result<Option<Run>, SimulationError> {
+    pub fn cached_run(&self, one: &SweepCell) -> Result<Option<Run>, SimulationError> {
         Ok(self.cache.find(&one.cell.name, &self.key(one)?))
     }
 
@@ -98,14 +103,14 @@ impl<'a> Runner<'a> {
         jobs: NonZeroUsize,
         listeners: (ProgressCallback<'_>, &(dyn Fn(CellsDone) + Sync)),
         train: impl Fn(&SweepCell, &mut Run, ProgressCallback<'_>) -> Result<(), SimulationError> + Sync,
-    ) -> Result<Finished, SimulationError> {
+    ) -> Result<SweepOutcome, SimulationError> {
         let keys = cells.iter().map(|one| self.key(one).map(|key| (one.cell.name.as_str(), key)));
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
-        Ok(self.cache.run(&keys, jobs, listeners, |at, tell| {
+        Ok(self.cache.run(&keys, jobs, listeners, |at, on_status| {
             let (one, started) = (cells[at], Instant::now());
-            let mut run = Run::of(&self.sweep.name, &one.cell, &keys[at].1);
-            let trained = train(one, &mut run, tell);
-            trained.map_err(|error| one.source.explained(error, &one.cell.job.data))?;
+            let mut run = Run::from_cell(&self.sweep.name, &one.cell, &keys[at].1);
+            let trained = train(one, &mut run, on_status);
+            trained.map_err(|error| one.source.explain_error(error, &one.cell.job.data))?;
             Ok(Run { seconds: started.elapsed().as_secs_f64(), ..run })
         }))
     }
@@ -115,12 +120,12 @@ impl<'a> Runner<'a> {
         &self,
         one: &SweepCell,
         run: &mut Run,
-        tell: ProgressCallback<'_>,
+        on_status: ProgressCallback<'_>,
     ) -> Result<(), SimulationError> {
         let (data, mut cell) = (one.source.data(self.written.root())?, one.cell.clone());
         let tables = data.load(&cell.job.agencies, &cell.job.data)?;
         let declared = tables.declared(cell.job.privacy.mode);
-        one.conditions.settle(&mut cell.job, &declared);
+        one.conditions.choose_hyperparameters(&mut cell.job, &declared);
         let (cell, job) = (&cell, &cell.job);
         tables.check(job, &data)?;
         let own = |agency: &String| {
@@ -134,7 +139,13 @@ impl<'a> Runner<'a> {
         let mut compare = |groups: &[Vec<usize>]| match &cell.passes {
             Some(passes) => {
                 let one = |group: &Vec<usize>| {
-                    self.in_passes((job, passes), (&tables, &tests), group, run, tell)
+                    self.train_text_baseline(
+                        (job, passes),
+                        (&tables, &tests),
+                        group,
+                        run,
+                        on_status,
+                    )
                 };
                 groups.iter().map(one).collect()
             }
@@ -147,32 +158,32 @@ impl<'a> Runner<'a> {
             ),
         };
         // On the common table first, then on each agency's own.
-        let measured = match cell.what {
+        let measured = match cell.method {
             TrainingMethod::Federated => {
-                self.federated((cell, &one.conditions), (&tables, &tests), run, tell)?
+                self.train_federated((cell, &one.conditions), (&tables, &tests), run, on_status)?
             }
             TrainingMethod::Pooled => compare(&[all])?.concat(),
-            TrainingMethod::Cyclic => baselines::cyclic(job, &tables, &tests, self.trainer)?,
+            TrainingMethod::Cyclic => baselines::train_cyclic(job, &tables, &tests, self.trainer)?,
             TrainingMethod::Alone => {
                 let each = compare(&all.iter().map(|at| vec![*at]).collect::<Vec<_>>())?;
                 let common: Vec<_> = each.iter().filter_map(|one| one.first().copied()).collect();
                 let own = each.iter().enumerate().filter_map(|(at, one)| one.get(at + 1).copied());
-                [together(&common)].into_iter().chain(own).collect()
+                [average_evaluations(&common)].into_iter().chain(own).collect()
             }
         };
         for (at, measured) in measured.iter().enumerate() {
             let agency = at.checked_sub(1).and_then(|at| job.agencies.get(at));
-            if job.data.answers_are_numbers() {
+            if job.data.has_numeric_predictions() {
                 // Sites are compared by accuracy, which regression lacks.
                 if agency.is_none() {
-                    run.squared_error = Some(defined(measured.log_loss)?);
+                    run.squared_error = Some(require_defined(measured.log_loss)?);
                     run.explained = measured.errors.and_then(|errors| errors.explained);
                 }
                 continue;
             }
             // A NaN prediction merely counts as wrong, so only the loss reveals divergence.
-            defined(measured.log_loss)?;
-            let accuracy = defined(measured.accuracy)?;
+            require_defined(measured.log_loss)?;
+            let accuracy = require_defined(measured.accuracy)?;
             match agency {
                 Some(agency) => {
                     run.sites.insert(agency.clone(), Site { accuracy, auc: measured.auc });
@@ -187,13 +198,13 @@ impl<'a> Runner<'a> {
     }
 
     /// Trains centrally on the texts of a group of agencies. The pooled model also records a learning curve.
-    fn in_passes(
+    fn train_text_baseline(
         &self,
         (job, passes): (&JobSpec, &Passes),
         (tables, tests): (&Tables, &[&Dataset]),
         group: &[usize],
         run: &mut Run,
-        tell: ProgressCallback<'_>,
+        on_status: ProgressCallback<'_>,
     ) -> Result<Vec<Evaluation>, SimulationError> {
         let mut trainer = trainers::make(self.trainer, (&job.model, &job.data), &tables.assets)?;
         let silos: Vec<&Dataset> = group.iter().map(|at| &tables.silos[*at].1).collect();
@@ -202,7 +213,7 @@ impl<'a> Runner<'a> {
             with_all_cores(|| evaluate(trainer, model, table, &all_rows(table), &norm))
         };
         let model = passes.train(trainer.as_mut(), job, &silos, |trainer, pass, model| {
-            tell(&format!("{}: pass {pass} of {}", run.name, passes.count));
+            on_status(&format!("{}: pass {pass} of {}", run.name, passes.count));
             if run.what == TrainingMethod::Pooled {
                 run.curve.push((pass, quality(job, &measure(trainer, model, &tables.test)?)?));
             }
@@ -216,13 +227,13 @@ impl<'a> Runner<'a> {
         &self,
         (cell, conditions): (&Cell, &Conditions),
         tables: &Tables,
-        (run, tell): (&mut Run, ProgressCallback<'_>),
+        (run, on_status): (&mut Run, ProgressCallback<'_>),
         visit: impl FnMut(&Plan, &ModelState) -> Result<(), SimulationError>,
-    ) -> Result<Trained, SimulationError> {
+    ) -> Result<TrainedFederation, SimulationError> {
         let (job, privacy, training) = (&cell.job, &cell.job.privacy, &cell.job.training);
         let mut observe = |entry: &RoundEntry| {
             let round = entry.round + 1;
-            tell(&format!("{}: round {round} of {}", cell.name, training.rounds.max(round)));
+            on_status(&format!("{}: round {round} of {}", cell.name, training.rounds.max(round)));
         };
         let (declared, seed) = (&tables.declared(privacy.mode), u64::from(cell.seed));
         let (data, trainer) = (&tables.data, self.trainer);
@@ -235,18 +246,19 @@ impl<'a> Runner<'a> {
         (run.sampling_rate, run.clip_norm) = (privacy.sampling_rate, privacy.clip_norm);
         let last = training.final_learning_rate.unwrap_or(training.learning_rate);
         run.learning_rate = (training.learning_rate, last);
-        run.round_millis = Some(RoundMillis::of(trained.round_millis.clone()).median);
+        run.round_millis = Some(RoundMillis::from_durations(trained.round_millis.clone()).median);
         Ok(trained)
     }
 
-    fn federated(
+    fn train_federated(
         &self,
         (cell, conditions): (&Cell, &Conditions),
         (tables, tests): (&Tables, &[&Dataset]),
         run: &mut Run,
-        tell: ProgressCallback<'_>,
+        on_status: ProgressCallback<'_>,
     ) -> Result<Vec<Evaluation>, SimulationError> {
-        let (job, points) = (&cell.job, self.sweep.experiment.curve.unwrap_or(CURVE));
+        let (job, points) =
+            (&cell.job, self.sweep.experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS));
         let model = (&job.model, &job.data);
         let mut trainer = trainers::make(self.trainer, model, &tables.assets)?;
         let mut measure = |parameters: &[f32], norm: &Normalisation, table: &Dataset| {
@@ -255,7 +267,7 @@ impl<'a> Runner<'a> {
         let mut curve = Vec::new();
         let visit = |plan: &Plan, state: &ModelState| -> Result<(), SimulationError> {
             let (round, every) = (state.completed, plan.rounds.div_ceil(points.max(1)));
-            tell(&format!("{}: checking round {round} of {}", cell.name, plan.rounds));
+            on_status(&format!("{}: checking round {round} of {}", cell.name, plan.rounds));
             let due = round > 0 && (round.is_multiple_of(every) || round == plan.rounds);
             // Personalised tensors are available only for the final state.
             if due && points > 0 && plan.personal.is_none() {
@@ -264,9 +276,9 @@ impl<'a> Runner<'a> {
             }
             Ok(())
         };
-        let trained = self.federate((cell, conditions), tables, (&mut *run, tell), visit)?;
+        let trained = self.federate((cell, conditions), tables, (&mut *run, on_status), visit)?;
         run.curve = curve;
-        let (state, own) = (&trained.replay.state, &trained.own);
+        let (state, own) = (&trained.replay.state, &trained.personalised);
         let mut on = |agency: Option<&String>, table: &Dataset| {
             let own = agency.and_then(|agency| own.get(agency));
             measure(own.map_or(state.released(), Vec::as_slice), &state.normalisation, table)
@@ -278,10 +290,10 @@ impl<'a> Runner<'a> {
             (true, _) => on(None, &tables.test)?,
             // Each record is predicted by its own agency's model. AUC is omitted because different models' scores are
             // not comparable.
-            (false, false) => Evaluation { auc: None, ..together(&sites) },
+            (false, false) => Evaluation { auc: None, ..average_evaluations(&sites) },
             (false, true) => {
                 let each = own.keys().map(|agency| on(Some(agency), &tables.test));
-                together(&each.collect::<Result<Vec<_>, _>>()?)
+                average_evaluations(&each.collect::<Result<Vec<_>, _>>()?)
             }
         };
         let plan = trained.replay.job.plan();
@@ -300,9 +312,9 @@ impl<'a> Runner<'a> {
 }
 
 /// Writes the job of every row into the folder `data` of the results.
-pub fn write_jobs(written: &Written, cells: &[SweepCell]) -> Result<(), SimulationError> {
+pub fn write_jobs(written: &WrittenFiles, cells: &[SweepCell]) -> Result<(), SimulationError> {
     let mut files = Contents::new();
-    for one in cells.iter().filter(|one| one.cell.what == TrainingMethod::Federated) {
+    for one in cells.iter().filter(|one| one.cell.method == TrainingMethod::Federated) {
         let text = one.job.to_toml().map_err(SimulationError::settings)?;
         files.insert(format!("data/{}.toml", one.cell.row()), text.into_bytes());
     }
@@ -313,7 +325,9 @@ pub fn write_jobs(written: &Written, cells: &[SweepCell]) -> Result<(), Simulati
 fn quality(job: &JobSpec, measured: &Evaluation) -> Result<f64, SimulationError> {
     let error = measured.log_loss.filter(|_| job.data.learns_numbers());
     let explained = measured.errors.and_then(|errors| errors.explained);
-    defined(bits(job, measured).or(explained).or(error).or(measured.auc).or(measured.accuracy))
+    require_defined(
+        bits(job, measured).or(explained).or(error).or(measured.auc).or(measured.accuracy),
+    )
 }
 
 /// Bits per token, of a language model.
@@ -323,7 +337,7 @@ fn bits(job: &JobSpec, measured: &Evaluation) -> Option<f64> {
 }
 
 /// Returns a metric's value, or an error if it is missing or not finite.
-fn defined(quality: Option<f64>) -> Result<f64, SimulationError> {
+fn require_defined(quality: Option<f64>) -> Result<f64, SimulationError> {
     quality.filter(|value| value.is_finite()).ok_or_else(|| {
         let problem = "the quality on the held-out records is not defined: the model has diverged, or \
                        there are no records";

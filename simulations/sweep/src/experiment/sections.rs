@@ -21,13 +21,13 @@ pub const SECTIONS: [&str; 10] = [
 ];
 
 /// Parts that are lists of tables themselves.
-const MANY: [&str; 2] = ["attacks", "faults"];
+const LIST_SECTIONS: [&str; 2] = ["attacks", "faults"];
 
 /// The value that removes a section.
 const NONE: &str = "none";
 
 /// Renames the key `defense` to `defence`.
-pub fn spelt_alike(table: &mut Table) {
+pub fn normalise_spelling(table: &mut Table) {
     let defence = table.remove("defense").map(|value| ("defence".to_owned(), value));
     table.extend(defence);
 }
@@ -44,8 +44,8 @@ pub fn split(combination: Table) -> (Table, Table) {
 }
 
 /// Applies overrides to a scenario. The `listed` sections are replaced entirely; the others are merged.
-pub fn changed(mut scenario: Table, own: Table, listed: &[String]) -> Table {
-    for (name, value) in own {
+pub fn apply_overrides(mut scenario: Table, overrides: Table, listed: &[String]) -> Table {
+    for (name, value) in overrides {
         let none = value.as_str() == Some(NONE);
         if none || listed.contains(&name) {
             scenario.remove(&name);
@@ -53,15 +53,15 @@ pub fn changed(mut scenario: Table, own: Table, listed: &[String]) -> Table {
         if none {
             continue;
         }
-        let many = MANY.contains(&name.as_str());
+        let many = LIST_SECTIONS.contains(&name.as_str());
         match value {
-            Value::Table(own) if many => match scenario.get_mut(&name) {
+            Value::Table(overrides) if many => match scenario.get_mut(&name) {
                 // Apply the override to every entry of the list.
                 Some(Value::Array(all)) => {
                     let tables = all.iter_mut().filter_map(Value::as_table_mut);
-                    tables.for_each(|one| merge(one, own.clone()));
+                    tables.for_each(|one| merge(one, overrides.clone()));
                 }
-                _ => drop(scenario.insert(name, Value::Array(vec![Value::Table(own)]))),
+                _ => drop(scenario.insert(name, Value::Array(vec![Value::Table(overrides)]))),
             },
             value => merge(&mut scenario, Table::from_iter([(name, value)])),
         }
@@ -70,7 +70,7 @@ pub fn changed(mut scenario: Table, own: Table, listed: &[String]) -> Table {
 }
 
 /// Returns the scenario for baselines: all agencies of `base`, without partial participation, attacks or defence.
-pub fn undisturbed(mut scenario: Table, base: &Table) -> Table {
+pub fn baseline_scenario(mut scenario: Table, base: &Table) -> Table {
     for name in ["agencies", "participation", "attacks", "defence", "protocol"] {
         scenario.remove(name);
     }
@@ -80,7 +80,7 @@ pub fn undisturbed(mut scenario: Table, base: &Table) -> Table {
 }
 
 /// Returns whether a setting affects the tables, and therefore the baselines too.
-pub fn is_of_tables(setting: &str) -> bool {
+pub fn affects_tables(setting: &str) -> bool {
     let section = setting.split('.').next().unwrap_or_default();
     section == "partition" || section.starts_with("synthetic")
 }
@@ -98,9 +98,9 @@ mod tests {
     fn with(scenario: &str, piece: &str) -> Table {
         let piece = table(piece);
         let last = combinations(&piece).pop().unwrap();
-        let (own, rest) = split(last);
+        let (overrides, rest) = split(last);
         assert!(rest.keys().all(|name| name == "privacy"), "{rest:?}");
-        changed(table(scenario), own, &listed(&piece))
+        apply_overrides(table(scenario), overrides, &listed(&piece))
     }
 
     const SCENARIO: &str = "

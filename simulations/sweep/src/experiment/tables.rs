@@ -16,12 +16,12 @@ use tributary_federation::conditions::Fault;
 use tributary_federation::conditions::attacks::Attack;
 use tributary_federation::error::{SimulationError, make_folder};
 use tributary_federation::tables::data::DataDir;
-use tributary_federation::tables::digest::{contents, digest, digest_of};
+use tributary_federation::tables::digest::{contents, digest, digest_files};
 use tributary_federation::tables::own_tables::{OwnTables, is_table};
 use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 /// Parts of a scenario that change no table.
-const ELSEWHERE: [&str; 3] = ["participation", "defence", "protocol"];
+const NON_DATA_SECTIONS: [&str; 3] = ["participation", "defence", "protocol"];
 
 /// The sources of one sweep.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub struct Source {
     scenario: Scenario,
     /// Hash of all inputs of the tables, which also names their folder.
     id: String,
-    drawn: bool,
+    is_derived: bool,
     digest: OnceLock<String>,
 }
 
@@ -52,19 +52,19 @@ impl<'a> Sources<'a> {
 
     /// Returns the source for a cell with this scenario. Unless tables are poisoned, cells share them regardless of
     /// their number of agencies, so that all are evaluated on the same records.
-    pub fn of(
+    pub fn source_for(
         &mut self,
         mut scenario: Table,
         read: &Scenario,
     ) -> Result<Arc<Source>, SimulationError> {
-        let spoilt = read.conditions.attacks.iter().any(Attack::changes_records);
-        let drawn = spoilt || scenario.contains_key("partition");
-        ELSEWHERE.iter().for_each(|part| drop(scenario.remove(*part)));
-        if !drawn {
+        let is_poisoned = read.conditions.attacks.iter().any(Attack::changes_records);
+        let is_derived = is_poisoned || scenario.contains_key("partition");
+        NON_DATA_SECTIONS.iter().for_each(|part| drop(scenario.remove(*part)));
+        if !is_derived {
             scenario.insert("seed".to_owned(), Value::Integer(0));
         }
         // Attackers are a share of the participating agencies, so poisoned tables depend on their number.
-        if !spoilt {
+        if !is_poisoned {
             scenario.remove("attacks");
             scenario.remove("agencies");
             scenario.extend(self.agencies.map(|count| ("agencies".to_owned(), count.clone())));
@@ -77,16 +77,17 @@ impl<'a> Sources<'a> {
         let read = parse(&text, self.path)?;
         // Tables that need format conversion are copied.
         let copied = |own: &OwnTables| !own.are_plain(&read.job);
-        let drawn = drawn || matches!(&read.source, DataSource::Folder(own) if copied(own));
+        let is_derived =
+            is_derived || matches!(&read.source, DataSource::Folder(own) if copied(own));
         let mut parts = vec![env!("CARGO_PKG_VERSION").to_owned(), text.clone()];
         let job = serde_json::to_string(&(&read.job.agencies, &read.job.data));
         parts.push(job.map_err(SimulationError::settings)?);
-        if drawn {
+        if is_derived {
             self.read_files(&scenario, &read, &mut parts)?;
         }
         let parts: Vec<&[u8]> = parts.iter().map(String::as_bytes).collect();
         let id = tributary_secagg::hash("tributary/sweep/tables/v2", &parts).to_string();
-        let source = Arc::new(Source { scenario: read, id, drawn, digest: OnceLock::new() });
+        let source = Arc::new(Source { scenario: read, id, is_derived, digest: OnceLock::new() });
         self.found.insert(text, Arc::clone(&source));
         Ok(source)
     }
@@ -111,7 +112,7 @@ impl<'a> Sources<'a> {
             }
         }
         if let DataSource::Folder(own) = &read.source {
-            hashes.push(digest_of(own.paths(&read.job.agencies))?);
+            hashes.push(digest_files(own.paths(&read.job.agencies))?);
         }
         Ok(())
     }
@@ -123,14 +124,14 @@ impl Source {
         &self.scenario.conditions.faults
     }
 
-    /// As [`Scenario::explained`].
-    pub fn explained(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
-        self.scenario.explained(error, spec)
+    /// As [`Scenario::explain_error`].
+    pub fn explain_error(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
+        self.scenario.explain_error(error, spec)
     }
 
     /// Hash of the tables, or of all that they are made from.
     pub fn digest(&self, out: &Path) -> Result<String, SimulationError> {
-        if self.drawn {
+        if self.is_derived {
             return Ok(self.id.clone());
         }
         if let Some(known) = self.digest.get() {
@@ -142,18 +143,20 @@ impl Source {
 
     /// Returns the tables. The first process to need missing tables builds them below `out`, while others wait.
     pub fn data(&self, out: &Path) -> Result<DataDir, SimulationError> {
-        let data = self.found_or_made(out)?.with_assets(self.scenario.assets.as_deref());
+        let data = self.find_or_build(out)?.with_assets(self.scenario.assets.as_deref());
         Ok(match &self.scenario.source {
-            DataSource::Partition(partition) => data.of_persons(partition.keep_together.clone()),
+            DataSource::Partition(partition) => {
+                data.with_person_column(partition.keep_together.clone())
+            }
             _ => data,
         })
     }
 
-    fn found_or_made(&self, out: &Path) -> Result<DataDir, SimulationError> {
+    fn find_or_build(&self, out: &Path) -> Result<DataDir, SimulationError> {
         if let DataSource::Folder(own) = &self.scenario.source
-            && !self.drawn
+            && !self.is_derived
         {
-            return own.check(&self.scenario.job.agencies).map(|()| own.as_it_is());
+            return own.check(&self.scenario.job.agencies).map(|()| own.original_dir());
         }
         let folder = out.join("tables");
         make_folder(&folder)?;
@@ -169,10 +172,10 @@ impl Source {
             drop(fs::remove_file(&path));
             return Ok(DataDir::new(place));
         }
-        let making = tempfile::Builder::new().suffix(".part").tempdir_in(&folder);
-        let making = making.map_err(SimulationError::io(&folder))?;
-        let made = self.scenario.data(making.path())?;
-        if !made.root().starts_with(making.path()) {
+        let staging = tempfile::Builder::new().suffix(".part").tempdir_in(&folder);
+        let staging = staging.map_err(SimulationError::io(&folder))?;
+        let made = self.scenario.data(staging.path())?;
+        if !made.root().starts_with(staging.path()) {
             return Ok(made);
         }
         match fs::rename(made.root(), &place) {

@@ -12,26 +12,26 @@ use tributary_settings::{expects_list, nearest_alternative};
 use super::plan::{Cell, TrainingMethod};
 use super::sections;
 
-use tributary_scenario_loader::keys::SHORT;
+use tributary_scenario_loader::keys::SHORTHAND_KEYS;
 
 /// What each algorithm changes in a job.
 const ALGORITHMS: &str = include_str!("algorithms.toml");
 
 /// The other keys allowed in a `[[vary]]` entry.
-const OTHERS: &str =
+const OTHER_KEYS: &str =
     "name algorithm agencies data model training privacy evaluation secure_aggregation";
 
 /// Maximum length of a cell's name before it is shortened with a hash.
-const LONGEST: usize = 180;
+const MAX_NAME_LENGTH: usize = 180;
 
 /// Noise settings: two that set its amount, then two that shape it.
-const NOISE: [&str; 4] = ["epsilon", "noise_multiplier", "adaptive_clip", "compact"];
+const NOISE_KEYS: [&str; 4] = ["epsilon", "noise_multiplier", "adaptive_clip", "compact"];
 
 /// Returns one cell, without a seed, per combination. The entry may also override settings of the `scenario`.
 pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cell>, String> {
     let mut piece = piece.clone();
-    sections::spelt_alike(&mut piece);
-    for (section, names) in SHORT {
+    sections::normalise_spelling(&mut piece);
+    for (section, names) in SHORTHAND_KEYS {
         for name in names {
             if let Some(value) = piece.remove(*name) {
                 let inner = Table::from_iter([((*name).to_owned(), value)]);
@@ -39,18 +39,20 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
             }
         }
     }
-    let others = || OTHERS.split(' ').chain(sections::SECTIONS);
+    let others = || OTHER_KEYS.split(' ').chain(sections::SECTIONS);
     if let Some(name) = piece.keys().find(|name| others().all(|other| other != *name)) {
         if matches!(name.as_str(), "seed" | "seeds") {
-            return Err(format!("vary: {name}: must come before all sections, as in seeds = [1, 2]"));
+            return Err(format!(
+                "vary: {name}: must come before all sections, as in seeds = [1, 2]"
+            ));
         }
         // An unknown setting often just lacks its section prefix.
         let mut parts = base.iter().chain(scenario);
         if let Some((part, _)) = parts.find(|(_, part)| part.get(name.as_str()).is_some()) {
             return Err(format!("vary: unknown setting `{name}`; did you mean `{part}.{name}`?"));
         }
-        let short = SHORT.iter().flat_map(|(_, names)| names.iter().copied());
-        return Err(unknown("setting", name, short.chain(others()).collect()));
+        let short = SHORTHAND_KEYS.iter().flat_map(|(_, names)| names.iter().copied());
+        return Err(unknown_name_message("setting", name, short.chain(others()).collect()));
     }
     let whole = sections::listed(&piece);
     let mut pieces = combinations(&piece);
@@ -63,15 +65,15 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
     let values: Vec<_> = pieces.iter().map(leaves).collect();
     let cell = |(piece, own): (&Table, &BTreeMap<String, String>)| {
         let (changes, piece) = sections::split(piece.clone());
-        let scenario = sections::changed(scenario.clone(), changes, &whole);
-        let job = combined(base, piece)?;
+        let scenario = sections::apply_overrides(scenario.clone(), changes, &whole);
+        let job = apply_to_job(base, piece)?;
         let kind = own.get("name").or(own.get("algorithm").filter(|name| *name != "fedsgd"));
         let mut label = kind.map_or(job.privacy.mode.name(), String::as_str).to_owned();
         let mut given = own.clone();
         given.retain(|name, _| !["name", "mode", "epsilon"].contains(&name.as_str()));
         let mut settings = given.clone();
         settings.retain(|name, value| values.iter().any(|other| other.get(name) != Some(&*value)));
-        label += &in_words(&settings);
+        label += &label_suffix(&settings);
         let parts = label.split(|c: char| !c.is_ascii_alphanumeric() && c != '.');
         let mut name = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-");
         if let Some(epsilon) = job.privacy.epsilon {
@@ -79,9 +81,9 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
         }
         let what = TrainingMethod::Federated;
         Ok(Cell {
-            name: short(name),
+            name: shorten_name(name),
             label,
-            what,
+            method: what,
             job,
             seed: 0,
             settings,
@@ -94,16 +96,16 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
 }
 
 /// Applies the overrides in `piece` to the base job.
-pub fn combined(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
+pub fn apply_to_job(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
     let mut job = base.clone();
     piece.remove("name");
     if let Some(name) = piece.remove("algorithm") {
         let mut all: Table = toml::from_str(ALGORITHMS).map_err(|e| e.to_string())?;
-        match all.remove(&words(&name)) {
+        match all.remove(&unquoted(&name)) {
             Some(Value::Table(changes)) => merge(&mut job, changes),
             _ => {
                 let known = all.keys().map(String::as_str).collect();
-                return Err(unknown("algorithm", &words(&name), known));
+                return Err(unknown_name_message("algorithm", &unquoted(&name), known));
             }
         }
     }
@@ -117,7 +119,8 @@ pub fn combined(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
     }
     // A new amount of noise takes the place of the old one.
     let noise = piece.get("privacy").and_then(Value::as_table);
-    let noise = noise.is_some_and(|said| NOISE[..2].iter().any(|name| said.contains_key(*name)));
+    let noise =
+        noise.is_some_and(|privacy| NOISE_KEYS[..2].iter().any(|name| privacy.contains_key(*name)));
     without_noise(&mut job, if is_plain(&piece) { 4 } else { 2 * usize::from(noise) });
     merge(&mut job, piece);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
@@ -142,21 +145,21 @@ fn is_plain(piece: &Table) -> bool {
 }
 
 /// Formats settings as the suffix of a label.
-pub fn in_words(settings: &BTreeMap<String, String>) -> String {
+pub fn label_suffix(settings: &BTreeMap<String, String>) -> String {
     let others = settings.iter().filter(|(name, _)| *name != "algorithm");
     others.map(|(name, value)| format!(", {name} {value}")).collect()
 }
 
 /// A label without these settings: mode or algorithm alone.
-pub fn without<'a>(settings: &BTreeMap<String, String>, label: &'a str) -> &'a str {
-    label.strip_suffix(in_words(settings).as_str()).unwrap_or(label)
+pub fn strip_settings<'a>(settings: &BTreeMap<String, String>, label: &'a str) -> &'a str {
+    label.strip_suffix(label_suffix(settings).as_str()).unwrap_or(label)
 }
 
 /// Shortens a name so that it fits in a file name together with its affixes.
-fn short(mut name: String) -> String {
-    if name.len() > LONGEST {
+fn shorten_name(mut name: String) -> String {
+    if name.len() > MAX_NAME_LENGTH {
         let hash = tributary_secagg::hash("tributary/cell/v1", &[name.as_bytes()]).to_string();
-        name.truncate(LONGEST);
+        name.truncate(MAX_NAME_LENGTH);
         name += &format!("-{}", &hash[..8]);
     }
     name
@@ -165,7 +168,7 @@ fn short(mut name: String) -> String {
 /// Removes the first `count` noise settings.
 fn without_noise(job: &mut Table, count: usize) {
     if let Some(Value::Table(privacy)) = job.get_mut("privacy") {
-        privacy.retain(|name, _| !NOISE[..count].contains(&name));
+        privacy.retain(|name, _| !NOISE_KEYS[..count].contains(&name));
     }
 }
 
@@ -195,12 +198,12 @@ pub fn combinations(piece: &Table) -> Vec<Table> {
 fn leaves(piece: &Table) -> BTreeMap<String, String> {
     let mut out = BTreeMap::new();
     for (name, value) in piece {
-        let usual = SHORT.iter().any(|(section, _)| section == name);
+        let usual = SHORTHAND_KEYS.iter().any(|(section, _)| section == name);
         match value {
             Value::Table(inner) => out.extend(leaves(inner).into_iter().map(|(below, value)| {
                 (if usual { below } else { format!("{name}.{below}") }, value)
             })),
-            one => drop(out.insert(name.clone(), words(one))),
+            one => drop(out.insert(name.clone(), unquoted(one))),
         }
     }
     out
@@ -217,7 +220,7 @@ pub fn merge(job: &mut Table, piece: Table) {
     }
 }
 
-fn unknown(what: &str, name: &str, known: Vec<&str>) -> String {
+fn unknown_name_message(what: &str, name: &str, known: Vec<&str>) -> String {
     match nearest(name, known.iter().copied()) {
         Some(meant) => format!("vary: unknown {what} `{name}`; did you mean `{meant}`?"),
         None => format!("vary: unknown {what} `{name}`, there are {}", known.join(", ")),
@@ -225,6 +228,6 @@ fn unknown(what: &str, name: &str, known: Vec<&str>) -> String {
 }
 
 /// A value without the quotation marks of a text.
-fn words(value: &Value) -> String {
+fn unquoted(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

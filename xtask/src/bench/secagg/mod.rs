@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::build::Program;
 use super::cell::{self, Cell};
-use super::figures::{ByKey, like, over, ratio, time};
+use super::figures::{ByKey, matching_lines, ratio, ratios_by_key, time};
 use super::peers::FLOWER;
 use crate::support::repo::Repo;
 
@@ -56,7 +56,7 @@ pub fn run(repo: &Repo, args: &SecaggArgs) -> Result<()> {
 pub fn round(nodes: u64, dim: u64, rounds: u32) -> Cell {
     let arguments = format!("round --nodes {nodes} --dim {dim} --rounds {rounds}");
     Cell::new(cohort(nodes, dim), Program::Secagg, arguments)
-        .wants(json!({"bench": "round", "nodes": nodes, "dim": dim}), "round_s")
+        .require_line(json!({"bench": "round", "nodes": nodes, "dim": dim}), "round_s")
 }
 
 /// All cells of a run: each of ours, with those of Flower that are compared with it.
@@ -64,9 +64,9 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
     let rounds = |full, short| args.rounds.unwrap_or(if args.quick { short } else { full });
     let beside = |cells: [Cell; 2]| if args.peers { cells.to_vec() } else { Vec::new() };
     let kernel = Cell::new("kernel", Program::Secagg, "kernel")
-        .wants(json!({"bench": "mask", "bits": 16}), MASK_NS)
-        .wants(json!({"bench": "mask", "bits": 32}), MASK_NS)
-        .wants(json!({"bench": "node"}), "total_s");
+        .require_line(json!({"bench": "mask", "bits": 16}), MASK_NS)
+        .require_line(json!({"bench": "mask", "bits": 32}), MASK_NS)
+        .require_line(json!({"bench": "node"}), "total_s");
     let mut cells = vec![(kernel, beside(COMPARED.map(flower_node)))];
     for dim in COMPARED.into_iter().take(if args.quick { 1 } else { 2 }) {
         let flower = [true, false].map(|secagg| flower_round(dim, secagg, rounds(3, 2)));
@@ -83,7 +83,7 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
     let arguments = format!("virtual --nodes {nodes} --dim {dim} --dropout 0.05");
     let many = Cell::new(format!("virtual-{}", cohort(nodes, dim)), Program::Secagg, arguments);
     let exact = json!({"bench": "virtual", "nodes": nodes, "dim": dim, "exact": true});
-    cells.push((many.wants(exact, "round_s"), Vec::new()));
+    cells.push((many.require_line(exact, "round_s"), Vec::new()));
     cells
 }
 
@@ -91,7 +91,7 @@ fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
 fn flower_node(dim: u64) -> Cell {
     let name = format!("flower-node-{}", dimension(dim));
     Cell::new(name, Program::Script(&FLOWER, "flower_node.py"), format!("{dim} {MASKS} 5"))
-        .wants(json!({"bench": "flower_node", "d": dim}), "total_s")
+        .require_line(json!({"bench": "flower_node", "d": dim}), "total_s")
 }
 
 /// Rounds of Flower's simulation, with SecAgg+ or plain.
@@ -99,7 +99,8 @@ fn flower_round(dim: u64, secagg: bool, rounds: u32) -> Cell {
     let name = format!("flower-{}-{}", if secagg { "secagg" } else { "plain" }, cohort(NODES, dim));
     let arguments = format!("{dim} {} {rounds}", u8::from(secagg));
     let line = json!({"bench": "flower_round", "nodes": NODES, "dim": dim, "secagg": secagg});
-    Cell::new(name, Program::Script(&FLOWER, "flower_round.py"), arguments).wants(line, "round_s")
+    Cell::new(name, Program::Script(&FLOWER, "flower_round.py"), arguments)
+        .require_line(line, "round_s")
 }
 
 /// The cells that carry one of the names, or are compared with one that does; all if no name is given.
@@ -123,10 +124,12 @@ fn select(plan: Vec<(Cell, Vec<Cell>)>, names: &[String]) -> Result<Vec<Cell>> {
 
 /// The result file. Ratios are Flower's time over ours, memory is over the bytes of the model in float32.
 fn figures(lines: &[Value], peers: bool) -> Value {
-    let seconds = |fields: Value| by_cohort(like(lines, &fields), |line| time(line, "round_s"));
+    let seconds =
+        |fields: Value| by_cohort(matching_lines(lines, &fields), |line| time(line, "round_s"));
     let round_seconds = seconds(json!({"bench": "round"}));
     // Per-parameter figures are meaningless for a vector of one parameter.
-    let large = || like(lines, &json!({"bench": "round"})).filter(|line| line["dim"] != 1);
+    let large =
+        || matching_lines(lines, &json!({"bench": "round"})).filter(|line| line["dim"] != 1);
     let memory = |field: &str| {
         by_cohort(large(), |line| ratio(line[field].as_f64()?, line["model_bytes"].as_f64()?))
     };
@@ -142,14 +145,18 @@ fn figures(lines: &[Value], peers: bool) -> Value {
         "bytes_up_per_parameter": by_cohort(large(), |line| line["bytes_up_per_parameter"].as_f64()),
         "overhead_seconds_100_nodes": round_seconds.get(&cohort(100, 1)),
         "virtual_round_seconds": seconds(json!({"bench": "virtual"})),
-        "virtual": like(lines, &json!({"bench": "virtual"})).last(),
+        "virtual": matching_lines(lines, &json!({"bench": "virtual"})).last(),
         "lines": ours,
     });
     if peers {
         let rounds = |secagg| {
-            over(&seconds(json!({"bench": "flower_round", "secagg": secagg})), &round_seconds)
+            ratios_by_key(
+                &seconds(json!({"bench": "flower_round", "secagg": secagg})),
+                &round_seconds,
+            )
         };
-        let nodes = over(&node_seconds(lines, "flower_node"), &node_seconds(lines, "node"));
+        let nodes =
+            ratios_by_key(&node_seconds(lines, "flower_node"), &node_seconds(lines, "node"));
         file["flower_node_ratio"] = json!(nodes.get("1e7"));
         file["flower_node_ratios"] = json!(nodes);
         file["flower_round_ratio"] = json!(rounds(true));
@@ -161,7 +168,7 @@ fn figures(lines: &[Value], peers: bool) -> Value {
 
 /// The fastest kernel's time at the largest dimension, so that caches do not distort the result.
 fn mask_ns(lines: &[Value], bits: u64) -> Option<f64> {
-    let masks = || like(lines, &json!({"bench": "mask", "bits": bits}));
+    let masks = || matching_lines(lines, &json!({"bench": "mask", "bits": bits}));
     let largest = masks().filter_map(|line| line["d"].as_u64()).max()?;
     let there = masks().filter(|line| line["d"] == largest);
     there.filter_map(|line| time(line, MASK_NS)).min_by(f64::total_cmp)
@@ -170,7 +177,7 @@ fn mask_ns(lines: &[Value], bits: u64) -> Option<f64> {
 /// A node's computation with nine pairwise masks, by dimension. Of several lane widths the slowest counts.
 fn node_seconds(lines: &[Value], bench: &str) -> ByKey {
     let mut seconds = ByKey::new();
-    for line in like(lines, &json!({"bench": bench, "masks": MASKS})) {
+    for line in matching_lines(lines, &json!({"bench": bench, "masks": MASKS})) {
         if let (Some(d), Some(total)) = (line["d"].as_u64(), time(line, "total_s")) {
             let slowest = seconds.entry(dimension(d)).or_insert(total);
             *slowest = slowest.max(total);

@@ -10,43 +10,43 @@ use tributary_job::spec::{DataSpec, TextSpec};
 
 use crate::assets::Assets;
 use crate::error::DataError;
-use crate::language::conversation::{Conversations, parse_messages};
-use crate::language::prompts::{Answers, whole_cell};
-use crate::language::token_file::Form;
-use crate::language::tokens::{MaskedWindows, PADDING, Tokenizer, only_read, windows};
-use crate::language::truncation::Fit;
-use crate::source::names::{want, want_once};
+use crate::language::conversation::{ConversationEncoder, parse_messages};
+use crate::language::prompts::{AnswerEncoder, untrimmed_cell};
+use crate::language::token_file::TextLayout;
+use crate::language::tokens::{MaskedWindows, PADDING, Tokenizer, input_only_token, windows};
+use crate::language::truncation::Truncation;
+use crate::source::names::{push_column, push_unique_column};
 use crate::source::{Row, Table};
-use crate::table::bad_rows::{Reading, RowProblem, Skipped};
-use crate::table::cells::Cells;
+use crate::table::bad_rows::{ReadMode, RowProblem, Skipped};
+use crate::table::cells::TypedRow;
 use crate::table::classes::Classes;
 use crate::table::groups::GroupColumns;
 
-/// Reads a table and calls `window` for each window (in [`Cells::plain`], with its person) until the callback has
+/// Reads a table and calls `window` for each window (in [`TypedRow::plain`], with its person) until the callback has
 /// accepted `limit` of them. A person's windows are consecutive, and persons are ordered by their first row. A labelled
 /// text is one window, in file order.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,
     text: &TextSpec,
-    (reading, limit): (Reading, usize),
+    (reading, limit): (ReadMode, usize),
     assets: &Assets,
-    mut window: impl FnMut(&Cells) -> bool,
+    mut window: impl FnMut(&TypedRow) -> bool,
 ) -> Result<Skipped, DataError> {
     let reader = Reader::resolve(table, spec, text, assets)?;
     let (cells, skipped) = Default::default();
-    let mut out = Windows { window: &mut window, limit, kept: 0, cells, skipped };
-    let (mut row, mut persons) = (Row::default(), Joined::default());
+    let mut out = WindowSink { window: &mut window, limit, kept: 0, cells, skipped };
+    let (mut row, mut persons) = (Row::default(), PersonTexts::default());
     let mut first_malformed = None;
     while table.next(&mut row)? {
         match reader.read(&row, &mut persons, &mut out) {
             Ok(has_text) => out.skipped.empty_texts += u64::from(!has_text),
             // Real collections of conversations have some that are unusable; a simulation skips them as a node does.
-            Err(RowProblem::Conversation(error)) if reading == Reading::Strict => {
+            Err(RowProblem::Conversation(error)) if reading == ReadMode::Strict => {
                 first_malformed.get_or_insert((row.line(), error));
                 out.skipped.count(RowProblem::Conversation(error));
             }
-            Err(problem) if reading == Reading::Strict => {
+            Err(problem) if reading == ReadMode::Strict => {
                 return Err(problem.error(row.line(), spec));
             }
             Err(problem) => out.skipped.count(problem),
@@ -54,12 +54,12 @@ pub(crate) fn read_table(
     }
     for (name, tokens) in persons.parts {
         out.cells.person = name;
-        reader.cut(tokens, &mut out);
+        reader.emit_windows(tokens, &mut out);
     }
     if let Some((line, error)) = first_malformed.filter(|_| out.kept == 0) {
         return Err(RowProblem::Conversation(error).error(line, spec));
     }
-    reading.end(out.kept, limit, out.skipped)
+    reading.finish(out.kept, limit, out.skipped)
 }
 
 /// The resolved columns of a specification in one table, and the encoders for its texts.
@@ -70,8 +70,8 @@ struct Reader<'a> {
     groups: GroupColumns<'a>,
     pair: Option<usize>,
     tokenizer: Tokenizer,
-    answers: Option<Answers>,
-    conversations: Option<Conversations>,
+    answers: Option<AnswerEncoder>,
+    conversations: Option<ConversationEncoder>,
     /// The window builder for a masked language model.
     masked: Option<MaskedWindows>,
 }
@@ -85,18 +85,19 @@ impl<'a> Reader<'a> {
     ) -> Result<Self, DataError> {
         // Column order: text, person, label, groups.
         let mut columns = vec![text.column.clone()];
-        let person = spec.person_column.as_ref().map(|column| want(&mut columns, column));
-        let label = (!spec.is_language_model()).then(|| want(&mut columns, &spec.label.column));
-        let label = label.map(|at| (at, Classes::of(&spec.label)));
-        let groups = GroupColumns::of(&spec.groups, &mut columns);
-        let pair = text.pair.as_ref().map(|pair| want(&mut columns, pair));
-        text.prompt_columns().for_each(|column| _ = want_once(&mut columns, column));
+        let person = spec.person_column.as_ref().map(|column| push_column(&mut columns, column));
+        let label =
+            (!spec.is_language_model()).then(|| push_column(&mut columns, &spec.label.column));
+        let label = label.map(|at| (at, Classes::from_spec(&spec.label)));
+        let groups = GroupColumns::new(&spec.groups, &mut columns);
+        let pair = text.pair.as_ref().map(|pair| push_column(&mut columns, pair));
+        text.prompt_columns().for_each(|column| _ = push_unique_column(&mut columns, column));
         table.select(&columns)?;
-        let form = if label.is_some() { Form::Whole } else { Form::Windows };
+        let form = if label.is_some() { TextLayout::Whole } else { TextLayout::Windows };
         let tokenizer = Tokenizer::new(text, form, assets)?;
-        let answers = text.has_answers().then(|| Answers::new(text, &tokenizer, &columns));
+        let answers = text.has_answers().then(|| AnswerEncoder::new(text, &tokenizer, &columns));
         let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;
-        let conversations = Conversations::from_spec(text, &tokenizer);
+        let conversations = ConversationEncoder::from_spec(text, &tokenizer);
         Ok(Self { text, person, label, groups, pair, tokenizer, answers, conversations, masked })
     }
 
@@ -104,16 +105,16 @@ impl<'a> Reader<'a> {
     fn read(
         &self,
         row: &Row,
-        persons: &mut Joined,
-        out: &mut Windows<'_>,
+        persons: &mut PersonTexts,
+        out: &mut WindowSink<'_>,
     ) -> Result<bool, RowProblem> {
         if let Some(defect) = row.defect() {
             return Err(RowProblem::Defect(defect));
         }
-        let (mut of_text, mut scratch) = (Vec::new(), Vec::new());
-        let cell = whole_cell(row, 0, &mut of_text)?;
+        let (mut text_buffer, mut scratch) = (Vec::new(), Vec::new());
+        let cell = untrimmed_cell(row, 0, &mut text_buffer)?;
         if let Some(at) = self.person {
-            if !row.identifies(at) {
+            if !row.is_valid_identifier(at) {
                 return Err(RowProblem::MissingPersonId);
             }
             out.cells.person = row.cell(at).text(&mut scratch).to_vec();
@@ -133,7 +134,7 @@ impl<'a> Reader<'a> {
         if let Some((at, classes)) = &self.label {
             let class = classes.find(row.cell(*at).text(&mut scratch));
             out.cells.label = class.ok_or(RowProblem::UnknownLabel)?;
-            return self.whole(row, cell, out);
+            return self.emit_labelled_text(row, cell, out);
         }
         if let Some(answers) = &self.answers {
             let Some(fit) = answers.encode(row, cell, &self.tokenizer, &mut out.cells.plain)?
@@ -148,27 +149,32 @@ impl<'a> Reader<'a> {
             if !self.tokenizer.encode(cell, &mut tokens) {
                 return Ok(false);
             }
-            self.cut(tokens, out);
+            self.emit_windows(tokens, out);
         }
         Ok(true)
     }
 
     /// Emits a labelled text, or a text pair, as one window. The second text of a pair is encoded as input-only tokens.
     /// Returns false if a text has no tokens.
-    fn whole(&self, row: &Row, cell: &str, out: &mut Windows<'_>) -> Result<bool, RowProblem> {
+    fn emit_labelled_text(
+        &self,
+        row: &Row,
+        cell: &str,
+        out: &mut WindowSink<'_>,
+    ) -> Result<bool, RowProblem> {
         let tokens = |cell: &str| {
             let mut tokens = Vec::new();
             let is_text = !cell.trim().is_empty() && self.tokenizer.encode(cell, &mut tokens);
-            tokens.truncate(self.text.longest() as usize);
+            tokens.truncate(self.text.max_tokens() as usize);
             (is_text && !tokens.is_empty()).then_some(tokens)
         };
         let Some(first) = tokens(cell) else { return Ok(false) };
         out.cells.plain = first.into_iter().map(|token| token as f32).collect();
         if let Some(at) = self.pair {
-            let Some(second) = tokens(whole_cell(row, at, &mut Vec::new())?) else {
+            let Some(second) = tokens(untrimmed_cell(row, at, &mut Vec::new())?) else {
                 return Ok(false);
             };
-            out.cells.plain.extend(second.into_iter().map(only_read));
+            out.cells.plain.extend(second.into_iter().map(input_only_token));
         }
         out.cells.plain.resize(self.text.context as usize, PADDING);
         self.groups.fill(row, &mut out.cells.groups);
@@ -177,7 +183,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Appends a separator to the tokens of a text, or of all texts of a person, and splits them into windows.
-    fn cut(&self, mut tokens: Vec<u32>, out: &mut Windows<'_>) {
+    fn emit_windows(&self, mut tokens: Vec<u32>, out: &mut WindowSink<'_>) {
         tokens.push(self.tokenizer.separator());
         out.cells.continues = false;
         let each = |row: &[f32]| {
@@ -193,17 +199,17 @@ impl<'a> Reader<'a> {
 }
 
 /// Passes windows to a callback, up to a limit.
-struct Windows<'a> {
-    window: &'a mut dyn FnMut(&Cells) -> bool,
+struct WindowSink<'a> {
+    window: &'a mut dyn FnMut(&TypedRow) -> bool,
     limit: usize,
     kept: usize,
     /// The current window.
-    cells: Cells,
+    cells: TypedRow,
     skipped: Skipped,
 }
 
-impl Windows<'_> {
-    fn push_fitted(&mut self, fit: Fit) {
+impl WindowSink<'_> {
+    fn push_fitted(&mut self, fit: Truncation) {
         self.skipped.cut_prompts += u64::from(fit.cuts_prompt);
         self.skipped.cut_answers += u64::from(fit.cuts_answer);
         self.push();
@@ -222,14 +228,14 @@ impl Windows<'_> {
 
 /// The texts of each person, joined in file order with a separator before each.
 #[derive(Default)]
-struct Joined {
-    numbers: HashMap<Vec<u8>, usize>,
+struct PersonTexts {
+    indices: HashMap<Vec<u8>, usize>,
     parts: Vec<(Vec<u8>, Vec<u32>)>,
 }
 
-impl Joined {
+impl PersonTexts {
     fn push(&mut self, person: &[u8], text: &str, tokenizer: &Tokenizer) {
-        let at = *self.numbers.entry(person.to_vec()).or_insert_with(|| {
+        let at = *self.indices.entry(person.to_vec()).or_insert_with(|| {
             self.parts.push((person.to_vec(), Vec::new()));
             self.parts.len() - 1
         });

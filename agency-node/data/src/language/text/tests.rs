@@ -101,7 +101,7 @@ fn windows_beyond_the_cap_are_not_used_and_said() {
     let mut count = |limit, reading| {
         kept = 0;
         let mut table = CsvTable::new(&b"says\nabcdef\ngh\n"[..], b',').unwrap();
-        let keep = |_: &Cells| {
+        let keep = |_: &TypedRow| {
             kept += 1;
             true
         };
@@ -109,10 +109,10 @@ fn windows_beyond_the_cap_are_not_used_and_said() {
             read_table(&mut table, &spec(2, None), &text, (reading, limit), &Assets::none(), keep);
         (result, kept)
     };
-    let (skipped, kept) = count(3, Reading::Tolerant);
+    let (skipped, kept) = count(3, ReadMode::Tolerant);
     assert!(skipped.unwrap().beyond_cap && kept == 3);
-    assert!(matches!(count(3, Reading::Strict).0, Err(DataError::TooManyRows { limit: 3 })));
-    let (skipped, kept) = count(6, Reading::Tolerant);
+    assert!(matches!(count(3, ReadMode::Strict).0, Err(DataError::TooManyRows { limit: 3 })));
+    let (skipped, kept) = count(6, ReadMode::Tolerant);
     assert!(!skipped.unwrap().beyond_cap && kept == 6);
 }
 

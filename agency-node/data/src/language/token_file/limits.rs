@@ -5,7 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 
 /// Maximum factor by which all replacements together may lengthen a text.
-const GROWTH: f64 = 16.0;
+const MAX_GROWTH: f64 = 16.0;
 
 /// Validates the content of a tokenizer file.
 ///
@@ -17,21 +17,20 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
     let dropout = file.pointer("/model/dropout").and_then(Value::as_f64);
     if dropout.is_some_and(|dropout| dropout != 0.0) {
         return Err(
-            "tokenizes at random (dropout), so a record's tokens would differ each time"
-                .to_owned(),
+            "tokenizes at random (dropout), so a record's tokens would differ each time".to_owned()
         );
     }
     let parts = ["normalizer", "pre_tokenizer"].iter().filter_map(|part| file.get(part));
     match parts.map(growth).product::<f64>() {
-        growth if growth <= GROWTH => Ok(()),
+        growth if growth <= MAX_GROWTH => Ok(()),
         growth => Err(format!(
-            "makes texts up to {growth:.0} times longer before tokenizing them; {GROWTH} times is allowed"
+            "makes texts up to {growth:.0} times longer before tokenizing them; {MAX_GROWTH} times is allowed"
         )),
     }
 }
 
 /// Longest replacement of a single character in Unicode's own normal forms (of U+FDFA), bytes.
-const LONGEST: f64 = 33.0;
+const MAX_UNICODE_REPLACEMENT_BYTES: f64 = 33.0;
 
 /// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text.
 fn growth(part: &Value) -> f64 {
@@ -46,7 +45,8 @@ fn growth(part: &Value) -> f64 {
             }
         }
         Some("Precompiled") => {
-            longest_replacement(&text(part.get("precompiled_charsmap"))) as f64 / LONGEST
+            longest_replacement(&text(part.get("precompiled_charsmap"))) as f64
+                / MAX_UNICODE_REPLACEMENT_BYTES
         }
         _ => 1.0,
     };

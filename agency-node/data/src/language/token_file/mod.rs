@@ -8,23 +8,23 @@ use std::path::Path;
 
 use tributary_job::spec::TextSpec;
 
+mod cache;
 mod limits;
-mod parsed;
 
-pub use self::parsed::KeptTokenizers;
+pub use self::cache::TokenizerCache;
 use crate::assets::Assets;
 use crate::error::DataError;
-use crate::language::prompts::Piece;
+use crate::language::prompts::PromptSegment;
 
 /// Conventional names of the mask token.
-const MASKS: [&str; 3] = ["[MASK]", "<mask>", "<|mask|>"];
+const MASK_TOKEN_NAMES: [&str; 3] = ["[MASK]", "<mask>", "<|mask|>"];
 
 /// Conventional names of the end-of-text token.
-const ENDS: [&str; 5] = ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_text|>", "<eos>"];
+const END_TOKEN_NAMES: [&str; 5] = ["[SEP]", "</s>", "<|endoftext|>", "<|end_of_text|>", "<eos>"];
 
 /// The way in which texts become rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum TextLayout {
     /// A labelled text is one row, truncated to the context length and enclosed in the special tokens.
     Whole,
     /// Texts are concatenated and split into windows. The separator is the only special token.
@@ -64,17 +64,17 @@ impl Vocabulary {
 
     /// The token that ends texts in a job without `data.text.end`, if the file has one of the usual names.
     pub fn default_end(&self) -> Option<u32> {
-        ENDS.iter().find_map(|name| self.id(name))
+        END_TOKEN_NAMES.iter().find_map(|name| self.id(name))
     }
 }
 
 /// A loaded `tokenizer.json`.
 #[derive(Debug)]
-pub(crate) struct TokenFile {
+pub(crate) struct TokenizerFile {
     file: tokenizers::Tokenizer,
     /// For conversations, a copy that recognises special tokens in its input.
     with_special: Option<tokenizers::Tokenizer>,
-    form: Form,
+    form: TextLayout,
     separator: u32,
     mask: u32,
     /// Special tokens before and after a text.
@@ -83,7 +83,7 @@ pub(crate) struct TokenFile {
     special: Vec<(String, u32)>,
 }
 
-impl TokenFile {
+impl TokenizerFile {
     /// Loads the tokenizer with this SHA-256 and checks its vocabulary size.
     ///
     /// # Errors
@@ -92,28 +92,30 @@ impl TokenFile {
     pub(crate) fn open(
         (sha256, vocabulary): (&str, u32),
         text: &TextSpec,
-        form: Form,
+        form: TextLayout,
         assets: &Assets,
     ) -> Result<Self, DataError> {
         let refuse = |problem: String| DataError::Tokenizer { problem };
         let path = assets.find("tokenizer", sha256).map_err(|e| refuse(e.to_string()))?;
         let name = path.display();
-        let wrong = |e: tokenizers::Error| refuse(format!("{name}: {e}"));
-        let mut file = parsed::or_parse(sha256, || {
+        let to_error = |e: tokenizers::Error| refuse(format!("{name}: {e}"));
+        let mut file = cache::cached_or_parse(sha256, || {
             let text_of_file = std::fs::read(&path).map_err(|e| refuse(format!("{name}: {e}")))?;
             limits::check(&text_of_file).map_err(|problem| refuse(format!("{name} {problem}")))?;
-            tokenizers::Tokenizer::from_bytes(&text_of_file).map_err(wrong)
+            tokenizers::Tokenizer::from_bytes(&text_of_file).map_err(to_error)
         })?;
         let found = file.get_vocab_size(true);
         if found != vocabulary as usize {
-            return Err(refuse(format!("{name} has {found} tokens, but the job specifies {vocabulary}")));
+            return Err(refuse(format!(
+                "{name} has {found} tokens, but the job specifies {vocabulary}"
+            )));
         }
         file.with_padding(None);
-        let cut = (form == Form::Whole).then(|| tokenizers::TruncationParams {
-            max_length: text.longest() as usize,
+        let cut = (form == TextLayout::Whole).then(|| tokenizers::TruncationParams {
+            max_length: text.max_tokens() as usize,
             ..tokenizers::TruncationParams::default()
         });
-        file.with_truncation(cut).map_err(wrong)?;
+        file.with_truncation(cut).map_err(to_error)?;
         let mut out = Self {
             with_special: text.conversation.is_some().then(|| file.clone()),
             file,
@@ -124,15 +126,15 @@ impl TokenFile {
             special: Vec::new(),
         };
         if let Some(end) = text.end.as_ref().filter(|_| text.has_own_separator()) {
-            out.separator = out.named(&[end]).ok_or_else(|| {
+            out.separator = out.find_token(&[end]).ok_or_else(|| {
                 refuse(format!("{name} has no token {end:?}, which data.text.end names"))
             })?;
-        } else if form == Form::Windows && text.conversation.is_none() {
+        } else if form == TextLayout::Windows && text.conversation.is_none() {
             out.separator = out.end_of_text(&path)?;
         }
         if text.masked {
-            out.mask = out.named(&MASKS).ok_or_else(|| {
-                let names = MASKS.join(", ");
+            out.mask = out.find_token(&MASK_TOKEN_NAMES).ok_or_else(|| {
+                let names = MASK_TOKEN_NAMES.join(", ");
                 refuse(format!("{name} has no mask token ({names}), which masked tokens need"))
             })?;
             out.frame = out.frame();
@@ -160,7 +162,7 @@ impl TokenFile {
     }
 
     /// The special tokens that a masked window has before and after its text.
-    pub(crate) fn around(&self) -> [&[u32]; 2] {
+    pub(crate) fn frame_tokens(&self) -> [&[u32]; 2] {
         let [before, after] = &self.frame;
         [before, after]
     }
@@ -169,7 +171,7 @@ impl TokenFile {
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
         // The researcher chooses the tokenizer. A panic on one text must drop only that row, because other parties
         // would notice a node failure.
-        let encode = || self.file.encode(text, self.form == Form::Whole);
+        let encode = || self.file.encode(text, self.form == TextLayout::Whole);
         match catch_unwind(AssertUnwindSafe(encode)) {
             Ok(Ok(encoding)) => out.extend_from_slice(encoding.get_ids()),
             Ok(Err(_)) | Err(_) => return false,
@@ -192,7 +194,7 @@ impl TokenFile {
     }
 
     /// Returns whether the first word of a text is tokenized as if a space preceded it, as in SentencePiece.
-    pub(crate) fn begins_with_space(&self) -> bool {
+    pub(crate) fn adds_prefix_space(&self) -> bool {
         let mut tokens = Vec::new();
         self.encode("a", &mut tokens);
         let first = tokens.first().and_then(|token| self.file.id_to_token(*token));
@@ -200,30 +202,30 @@ impl TokenFile {
     }
 
     /// Splits a text into special tokens and the plain text between them.
-    pub(crate) fn pieces(&self, mut text: &str) -> Vec<Piece> {
+    pub(crate) fn split_template(&self, mut text: &str) -> Vec<PromptSegment> {
         let mut pieces = Vec::new();
-        let there: Vec<_> = self.special.iter().filter(|(name, _)| text.contains(name)).collect();
+        let present: Vec<_> = self.special.iter().filter(|(name, _)| text.contains(name)).collect();
         loop {
-            let found = there.iter();
+            let found = present.iter();
             let found = found.filter_map(|(name, id)| Some((text.find(name)?, name, *id)));
             // On a tie the longest name wins, because the list is sorted longest first.
             let Some((at, name, id)) = found.min_by_key(|(at, ..)| *at) else { break };
             let (before, after) = text.split_at(at);
-            pieces.extend((!before.is_empty()).then(|| Piece::Text(before.to_owned())));
-            pieces.push(Piece::Token(id));
+            pieces.extend((!before.is_empty()).then(|| PromptSegment::Text(before.to_owned())));
+            pieces.push(PromptSegment::Token(id));
             text = &after[name.len()..];
         }
-        pieces.extend((!text.is_empty()).then(|| Piece::Text(text.to_owned())));
+        pieces.extend((!text.is_empty()).then(|| PromptSegment::Text(text.to_owned())));
         pieces
     }
 
     /// Tokens as text, without the special ones.
     pub(crate) fn decode(&self, tokens: &[u32]) -> Result<String, DataError> {
-        let wrong = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
-        self.file.decode(tokens, true).map_err(wrong)
+        let to_error = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
+        self.file.decode(tokens, true).map_err(to_error)
     }
 
-    fn named(&self, names: &[&str]) -> Option<u32> {
+    fn find_token(&self, names: &[&str]) -> Option<u32> {
         names.iter().find_map(|name| self.file.token_to_id(name))
     }
 
@@ -232,8 +234,8 @@ impl TokenFile {
         let mut line_feed = Vec::new();
         self.encode("\n", &mut line_feed);
         let one = <[u32; 1]>::try_from(line_feed).map(|[token]| token).ok();
-        self.named(&ENDS).or(one).ok_or_else(|| {
-            let (name, names) = (path.display(), ENDS.join(", "));
+        self.find_token(&END_TOKEN_NAMES).or(one).ok_or_else(|| {
+            let (name, names) = (path.display(), END_TOKEN_NAMES.join(", "));
             let problem =
                 format!("{name} has no end-of-text token ({names}) and no line feed token");
             DataError::Tokenizer { problem }

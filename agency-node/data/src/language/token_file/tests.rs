@@ -7,7 +7,7 @@ use tributary_job::spec::{DataSpec, LabelSpec, TokenizerSpec};
 
 use super::*;
 use crate::assets::file_sha256;
-use crate::language::tokens::only_read;
+use crate::language::tokens::input_only_token;
 use crate::source::CsvTable;
 use crate::{Dataset, PADDING};
 
@@ -115,7 +115,7 @@ fn masked_windows_stand_between_the_special_tokens_of_their_file() {
         data.person_column = Some("who".into());
     };
     let table = "who,says\nx,a cat\nx,sat cat\n";
-    let (begin, end) = (only_read(1), only_read(2));
+    let (begin, end) = (input_only_token(1), input_only_token(2));
     let rows = read(&framed(), of_person, table).unwrap();
     let wanted = [[begin, 4.0, 5.0, end, end, 3.0], [begin, 6.0, 5.0, end, PADDING, 3.0]];
     assert_eq!(rows, wanted.concat());
@@ -128,7 +128,10 @@ fn masked_windows_stand_between_the_special_tokens_of_their_file() {
         data.text.iter_mut().for_each(|text| text.context = 2);
     };
     let refused = read(&framed(), narrow, table).unwrap_err();
-    assert!(refused.contains("2 special tokens to each text, but the context length is 2"), "{refused}");
+    assert!(
+        refused.contains("2 special tokens to each text, but the context length is 2"),
+        "{refused}"
+    );
 }
 
 /// GPT-2's tokenizer attaches a space to the following word, so the prompt ends with its last word.
@@ -140,5 +143,5 @@ fn the_space_before_an_answer_is_learned_with_it() {
     let rows = read(&byte_level("<|endoftext|>"), asked, "ask,says\nthe,th\n").unwrap();
     let plain = read(&byte_level("<|endoftext|>"), |_| (), "says\nthe th\n").unwrap();
     let space = plain[2];
-    assert_eq!(rows, [only_read(257), space, 256.0, 258.0, PADDING, PADDING]);
+    assert_eq!(rows, [input_only_token(257), space, 256.0, 258.0, PADDING, PADDING]);
 }

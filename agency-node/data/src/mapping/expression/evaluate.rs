@@ -7,15 +7,15 @@ use super::functions::Function;
 use super::{Node, Operator, Value};
 use crate::source::{Cell, Number, Row, Zone};
 use tributary_value::calendar::{Moment, Pattern};
-use tributary_value::matching::{composed, is_missing};
+use tributary_value::matching::{is_missing, normalize_nfkc};
 
 /// The evaluation context: the positions of the expression's columns in a row, and the time zone.
 #[derive(Clone, Copy)]
 pub(super) struct Inputs<'p> {
-    pub(super) places: &'p [usize],
+    pub(super) positions: &'p [usize],
     pub(super) zone: &'p Zone,
     /// Whether text functions receive dates in canonical form.
-    pub(super) spells_days: bool,
+    pub(super) normalises_dates: bool,
 }
 
 /// Evaluates a node.
@@ -25,10 +25,10 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
         Node::Number(number) => Value::Number(*number),
         Node::Text(text) => Value::Text(Cow::Borrowed(text)),
         Node::Column(column) => {
-            let Some(place) = inputs.places.get(*column) else { return Value::Missing };
+            let Some(position) = inputs.positions.get(*column) else { return Value::Missing };
             // Use the number that the column's format yields. A single character such as `t` stays a text, because
             // mappings compare it as one.
-            match (row.meaning(*place), row.cell(*place)) {
+            match (row.number_override(*position), row.cell(*position)) {
                 (Some(Number::Missing), _) => Value::Missing,
                 (Some(Number::Finite(number)), Cell::Text(text)) if text.len() > 1 => {
                     Value::Number(number)
@@ -37,7 +37,7 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
             }
         }
         Node::Negative(inner) => number(&value_of(inner)).map_or_else(|v| v, |n| Value::Number(-n)),
-        Node::Not(inner) => truth(&value_of(inner)).map_or_else(|v| v, |t| Value::Truth(!t)),
+        Node::Not(inner) => truth(&value_of(inner)).map_or_else(|v| v, |t| Value::Boolean(!t)),
         Node::Binary(operator, left, right) => {
             binary(*operator, value_of(left), || value_of(right)).unwrap_or_else(|none| none)
         }
@@ -48,18 +48,20 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
 }
 
 /// Returns whether a date function receives a value that is not a date.
-pub(super) fn lacks_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bool {
-    let lacks = |node: &Node| lacks_date(node, row, inputs);
+pub(super) fn has_invalid_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bool {
+    let lacks = |node: &Node| has_invalid_date(node, row, inputs);
     let is_none =
-        |node: &Node| matches!(moment(&value(node, row, inputs), inputs.zone), Err(Value::Bad));
+        |node: &Node| matches!(moment(&value(node, row, inputs), inputs.zone), Err(Value::Invalid));
     match node {
         Node::Number(_) | Node::Text(_) | Node::Column(_) => false,
         Node::Negative(inner) | Node::Not(inner) => lacks(inner),
         Node::Binary(_, left, right) => lacks(left) || lacks(right),
         Node::Call(function, arguments) => {
             let here = match function {
-                Function::Date => value(node, row, inputs) == Value::Bad,
-                Function::OfDate(_) | Function::OfDates(_) => arguments.iter().any(is_none),
+                Function::Date => value(node, row, inputs) == Value::Invalid,
+                Function::DatePart(_) | Function::DateDifference(_) => {
+                    arguments.iter().any(is_none)
+                }
                 _ => false,
             };
             here || arguments.iter().any(lacks)
@@ -70,37 +72,36 @@ pub(super) fn lacks_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bool {
 fn cell(cell: Cell<'_>) -> Value<'_> {
     match cell {
         Cell::Missing => Value::Missing,
-        Cell::Text(text) => {
-            std::str::from_utf8(text).map_or(Value::Bad, |text| Value::Text(Cow::Borrowed(text)))
-        }
+        Cell::Text(text) => std::str::from_utf8(text)
+            .map_or(Value::Invalid, |text| Value::Text(Cow::Borrowed(text))),
         Cell::Integer(value) => Value::Number(value as f64),
         Cell::Real(value) => finite(value),
     }
 }
 
 fn finite<'a>(value: f64) -> Value<'a> {
-    if value.is_finite() { Value::Number(value) } else { Value::Bad }
+    if value.is_finite() { Value::Number(value) } else { Value::Invalid }
 }
 
 /// Converts a value to a number. The error is the missing or invalid value to propagate.
 fn number<'a>(value: &Value<'_>) -> Result<f64, Value<'a>> {
     match value {
         Value::Missing => Err(Value::Missing),
-        Value::Bad | Value::Truth(_) => Err(Value::Bad),
+        Value::Invalid | Value::Boolean(_) => Err(Value::Invalid),
         Value::Number(number) => Ok(*number),
         Value::Text(text) => match Cell::Text(text.trim().as_bytes()).number() {
             Number::Finite(number) => Ok(number),
             Number::Missing => Err(Value::Missing),
-            Number::Bad => Err(Value::Bad),
+            Number::Invalid => Err(Value::Invalid),
         },
     }
 }
 
 fn truth<'a>(value: &Value<'_>) -> Result<bool, Value<'a>> {
     match value {
-        Value::Truth(truth) => Ok(*truth),
+        Value::Boolean(truth) => Ok(*truth),
         Value::Missing => Err(Value::Missing),
-        _ => Err(Value::Bad),
+        _ => Err(Value::Invalid),
     }
 }
 
@@ -108,14 +109,14 @@ fn text<'a>(value: Value<'a>) -> Result<Cow<'a, str>, Value<'a>> {
     match value {
         Value::Text(text) => Ok(text),
         Value::Number(number) => Ok(Cow::Owned((number + 0.0).to_string())),
-        Value::Truth(truth) => Ok(Cow::Borrowed(if truth { "1" } else { "0" })),
+        Value::Boolean(truth) => Ok(Cow::Borrowed(if truth { "1" } else { "0" })),
         other => Err(other),
     }
 }
 
 /// Returns a date or timestamp in a canonical form that is independent of other rows. If one value has a time,
 /// exporting programs append `00:00:00` to all dates of the column.
-fn spelled(text: Cow<'_, str>) -> Cow<'_, str> {
+fn canonical_date(text: Cow<'_, str>) -> Cow<'_, str> {
     const DAY: usize = "YYYY-MM-DD".len();
     let trimmed = text.trim();
     let has_time = trimmed.as_bytes().get(DAY).is_some_and(|mark| matches!(mark, b' ' | b'T'));
@@ -127,15 +128,15 @@ fn spelled(text: Cow<'_, str>) -> Cow<'_, str> {
 /// Converts a value to a timestamp. Since a date is expected, `20240131` is read as one.
 fn moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
     let of_text = |text: &str| match Moment::parse_instant(text) {
-        Some((moment, offset)) => Some(zone.told(moment, offset)),
+        Some((moment, offset)) => Some(zone.to_local(moment, offset)),
         None => Moment::parse_date(text),
     };
     match value {
         Value::Text(text) if is_missing(text.trim().as_bytes()) => Err(Value::Missing),
-        Value::Text(text) => of_text(text).ok_or(Value::Bad),
-        Value::Number(number) => Moment::parse_date(&number.to_string()).ok_or(Value::Bad),
+        Value::Text(text) => of_text(text).ok_or(Value::Invalid),
+        Value::Number(number) => Moment::parse_date(&number.to_string()).ok_or(Value::Invalid),
         Value::Missing => Err(Value::Missing),
-        _ => Err(Value::Bad),
+        _ => Err(Value::Invalid),
     }
 }
 
@@ -146,21 +147,21 @@ fn binary<'a>(
     right: impl FnOnce() -> Value<'a>,
 ) -> Result<Value<'a>, Value<'a>> {
     // One operand can determine the result of `and` or `or`, even if the other is missing.
-    let decides = |side: &Value<'_>| matches!((operator, side), (Operator::Logic { decisive }, Value::Truth(side)) if decisive == *side);
+    let decides = |side: &Value<'_>| matches!((operator, side), (Operator::Logic { decisive }, Value::Boolean(side)) if decisive == *side);
     if decides(&left) {
         return Ok(left);
     }
     let right = right();
     Ok(match operator {
         _ if decides(&right) => right,
-        _ if left == Value::Bad || right == Value::Bad => Value::Bad,
-        Operator::Logic { .. } => Value::Truth(two(truth(&left), truth(&right))?.0),
+        _ if left == Value::Invalid || right == Value::Invalid => Value::Invalid,
+        Operator::Logic { .. } => Value::Boolean(zip_operands(truth(&left), truth(&right))?.0),
         Operator::Equal { same } => {
-            Value::Truth(equal(&left, &right).ok_or(Value::Missing)? == same)
+            Value::Boolean(equal(&left, &right).ok_or(Value::Missing)? == same)
         }
-        Operator::Order(holds) => Value::Truth(holds(compare(&left, &right)?)),
-        Operator::Arithmetic(of) => {
-            two(number(&left), number(&right)).map(|(a, b)| finite(of(a, b)))?
+        Operator::Order(holds) => Value::Boolean(holds(compare(&left, &right)?)),
+        Operator::Arithmetic(apply) => {
+            zip_operands(number(&left), number(&right)).map(|(a, b)| finite(apply(a, b)))?
         }
     })
 }
@@ -177,16 +178,16 @@ fn date(text: &str) -> Option<(i64, u32)> {
 fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a>> {
     match (left, right, number(left), number(right)) {
         (Value::Missing, ..) | (_, Value::Missing, ..) => Err(Value::Missing),
-        (.., Ok(left), Ok(right)) => left.partial_cmp(&right).ok_or(Value::Bad),
+        (.., Ok(left), Ok(right)) => left.partial_cmp(&right).ok_or(Value::Invalid),
         (Value::Text(left), Value::Text(right), Err(_), Err(_)) => {
             match (date(left), date(right)) {
                 (Some(left), Some(right)) => Ok(left.cmp(&right)),
-                (None, None) => Ok(composed(left.trim()).cmp(&composed(right.trim()))),
+                (None, None) => Ok(normalize_nfkc(left.trim()).cmp(&normalize_nfkc(right.trim()))),
                 // A date cannot be ordered against other text.
-                _ => Err(Value::Bad),
+                _ => Err(Value::Invalid),
             }
         }
-        _ => Err(Value::Bad),
+        _ => Err(Value::Invalid),
     }
 }
 
@@ -194,12 +195,12 @@ fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a
 fn equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
     Some(match (left, right, number(left), number(right)) {
         (Value::Missing, ..) | (_, Value::Missing, ..) => return None,
-        (Value::Truth(left), Value::Truth(right), ..) => left == right,
+        (Value::Boolean(left), Value::Boolean(right), ..) => left == right,
         (.., Ok(left), Ok(right)) => left == right,
         (Value::Text(left), Value::Text(right), Err(_), Err(_)) => {
             match (date(left), date(right)) {
                 (Some(left), Some(right)) => left == right,
-                _ => composed(left.trim()) == composed(right.trim()),
+                _ => normalize_nfkc(left.trim()) == normalize_nfkc(right.trim()),
             }
         }
         _ => false,
@@ -210,69 +211,71 @@ fn equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
 fn call<'a>(
     function: Function,
     arguments: &'a [Node],
-    of: impl Fn(&'a Node) -> Value<'a>,
-    Inputs { zone, spells_days, .. }: Inputs<'_>,
+    apply: impl Fn(&'a Node) -> Value<'a>,
+    Inputs { zone, normalises_dates, .. }: Inputs<'_>,
 ) -> Result<Value<'a>, Value<'a>> {
-    let letters = |value: Value<'a>| match spells_days {
-        true => text(value).map(spelled),
+    let as_text = |value: Value<'a>| match normalises_dates {
+        true => text(value).map(canonical_date),
         false => text(value),
     };
-    let at = |i: usize| arguments.get(i).map_or(Value::Missing, &of);
-    let (mut all, count) = (arguments.iter().map(&of), count(arguments.get(1)));
+    let at = |i: usize| arguments.get(i).map_or(Value::Missing, &apply);
+    let (mut all, count) = (arguments.iter().map(&apply), count(arguments.get(1)));
     let owned = |text: String| Value::Text(Cow::Owned(text));
     Ok(match function {
         Function::If => at(if truth(&at(0))? { 1 } else { 2 }),
         Function::Coalesce => all.find(|value| *value != Value::Missing).ok_or(Value::Missing)?,
-        Function::Missing => Value::Truth(at(0) == Value::Missing),
+        Function::Missing => Value::Boolean(at(0) == Value::Missing),
         Function::In => match all.next().unwrap_or(Value::Missing) {
-            none @ (Value::Missing | Value::Bad) => none,
-            wanted => Value::Truth(all.any(|other| equal(&wanted, &other) == Some(true))),
+            none @ (Value::Missing | Value::Invalid) => none,
+            wanted => Value::Boolean(all.any(|other| equal(&wanted, &other) == Some(true))),
         },
-        Function::OfNumber(of) => finite(of(number(&at(0))?)),
+        Function::Numeric(apply) => finite(apply(number(&at(0))?)),
         Function::Round => {
             let power = 10f64.powi(count as i32);
             finite((number(&at(0))? * power).round() / power)
         }
-        Function::OfNumbers(of) => {
+        Function::Reduce(apply) => {
             let numbers = all.map(|value| number(&value)).collect::<Result<Vec<f64>, _>>()?;
-            numbers.into_iter().reduce(of).map_or(Value::Missing, Value::Number)
+            numbers.into_iter().reduce(apply).map_or(Value::Missing, Value::Number)
         }
-        Function::OfDate(of) => of(moment(&at(0), zone)?).map_or(Value::Missing, Value::Number),
-        Function::OfDates(of) => {
-            let (from, to) = two(moment(&at(0), zone), moment(&at(1), zone))?;
-            Value::Number(of(from, to))
+        Function::DatePart(apply) => {
+            apply(moment(&at(0), zone)?).map_or(Value::Missing, Value::Number)
+        }
+        Function::DateDifference(apply) => {
+            let (from, to) = zip_operands(moment(&at(0), zone), moment(&at(1), zone))?;
+            Value::Number(apply(from, to))
         }
         Function::Date => {
             let date = text(at(0))?;
-            let Some(Node::Text(pattern)) = arguments.get(1) else { return Err(Value::Bad) };
+            let Some(Node::Text(pattern)) = arguments.get(1) else { return Err(Value::Invalid) };
             let pattern = Pattern::new(pattern, first_year(arguments.get(2))).ok();
             let read = pattern.and_then(|pattern| pattern.read(&date));
             // A column under `[written]` is a date already.
             let (moment, offset) =
-                read.or_else(|| Moment::parse_instant(&date)).ok_or(Value::Bad)?;
-            owned(zone.told(moment, offset).to_string())
+                read.or_else(|| Moment::parse_instant(&date)).ok_or(Value::Invalid)?;
+            owned(zone.to_local(moment, offset).to_string())
         }
-        Function::Concat => owned(all.map(letters).collect::<Result<String, _>>()?),
-        Function::OfText(of) => owned(of(&text(at(0))?)),
-        Function::First => owned(letters(at(0))?.chars().take(count).collect()),
+        Function::Concat => owned(all.map(as_text).collect::<Result<String, _>>()?),
+        Function::MapText(apply) => owned(apply(&text(at(0))?)),
+        Function::First => owned(as_text(at(0))?.chars().take(count).collect()),
         Function::Last => {
-            let whole = letters(at(0))?;
+            let whole = as_text(at(0))?;
             owned(whole.chars().skip(whole.chars().count().saturating_sub(count)).collect())
         }
         Function::Part => {
-            let hash = hash(letters(at(0))?.trim().as_bytes());
+            let hash = hash(as_text(at(0))?.trim().as_bytes());
             Value::Number((hash % count.max(1) as u64 + 1) as f64)
         }
     })
 }
 
-fn two<'a, T>(
+fn zip_operands<'a, T>(
     left: Result<T, Value<'a>>,
     right: Result<T, Value<'a>>,
 ) -> Result<(T, T), Value<'a>> {
     match (left, right) {
         (Ok(left), Ok(right)) => Ok((left, right)),
-        (Err(Value::Bad), _) | (_, Err(Value::Bad)) => Err(Value::Bad),
+        (Err(Value::Invalid), _) | (_, Err(Value::Invalid)) => Err(Value::Invalid),
         (Err(other), _) | (_, Err(other)) => Err(other),
     }
 }

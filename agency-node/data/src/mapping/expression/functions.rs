@@ -16,22 +16,22 @@ pub(crate) enum Function {
     /// `in(a, b, c, ...)`: whether a is one of the others.
     In,
     /// A unary numeric function.
-    OfNumber(fn(f64) -> f64),
+    Numeric(fn(f64) -> f64),
     /// Rounds to the nearest integer, or to a given number of decimal places.
     Round,
     /// A reduction over several numbers, such as `min`.
-    OfNumbers(fn(f64, f64) -> f64),
+    Reduce(fn(f64, f64) -> f64),
     /// A component of a date, or missing if the date lacks it.
-    OfDate(fn(Moment) -> Option<f64>),
+    DatePart(fn(Moment) -> Option<f64>),
     /// The time from one date to another.
-    OfDates(fn(Moment, Moment) -> f64),
+    DateDifference(fn(Moment, Moment) -> f64),
     /// `date(a, 'DD.MM.YYYY')` parses a date that is not written as YYYY-MM-DD. In `date(a, 'D-MON-YY', 1930)`,
     /// two-digit years mean 1930 to 2029.
     Date,
     /// Concatenates texts.
     Concat,
     /// A unary text function.
-    OfText(fn(&str) -> String),
+    MapText(fn(&str) -> String),
     /// `first(a, n)`: the first n characters.
     First,
     /// `last(a, n)`: the last n characters.
@@ -49,26 +49,26 @@ const FUNCTIONS: &[Signature] = &[
     Signature("coalesce", Function::Coalesce, 1, 64),
     Signature("missing", Function::Missing, 1, 1),
     Signature("in", Function::In, 2, 1000),
-    Signature("abs", Function::OfNumber(f64::abs), 1, 1),
-    Signature("floor", Function::OfNumber(f64::floor), 1, 1),
+    Signature("abs", Function::Numeric(f64::abs), 1, 1),
+    Signature("floor", Function::Numeric(f64::floor), 1, 1),
     Signature("round", Function::Round, 1, 2),
-    Signature("sqrt", Function::OfNumber(f64::sqrt), 1, 1),
-    Signature("ln", Function::OfNumber(f64::ln), 1, 1),
-    Signature("min", Function::OfNumbers(f64::min), 2, 64),
-    Signature("max", Function::OfNumbers(f64::max), 2, 64),
-    Signature("year", Function::OfDate(|date| Some(date.civil().year as f64)), 1, 1),
-    Signature("month", Function::OfDate(|date| Some(date.civil().month.into())), 1, 1),
-    Signature("day", Function::OfDate(|date| Some(date.civil().day.into())), 1, 1),
+    Signature("sqrt", Function::Numeric(f64::sqrt), 1, 1),
+    Signature("ln", Function::Numeric(f64::ln), 1, 1),
+    Signature("min", Function::Reduce(f64::min), 2, 64),
+    Signature("max", Function::Reduce(f64::max), 2, 64),
+    Signature("year", Function::DatePart(|date| Some(date.civil().year as f64)), 1, 1),
+    Signature("month", Function::DatePart(|date| Some(date.civil().month.into())), 1, 1),
+    Signature("day", Function::DatePart(|date| Some(date.civil().day.into())), 1, 1),
     // 1 for Monday.
-    Signature("weekday", Function::OfDate(|date| Some(date.weekday() as f64)), 1, 1),
-    Signature("hour", Function::OfDate(|date| date.hour().map(f64::from)), 1, 1),
-    Signature("days", Function::OfDates(Moment::days_to), 2, 2),
+    Signature("weekday", Function::DatePart(|date| Some(date.weekday() as f64)), 1, 1),
+    Signature("hour", Function::DatePart(|date| date.hour().map(f64::from)), 1, 1),
+    Signature("days", Function::DateDifference(Moment::days_to), 2, 2),
     // Whole years, as ages are counted.
-    Signature("years", Function::OfDates(|from, to| from.years_to(to) as f64), 2, 2),
+    Signature("years", Function::DateDifference(|from, to| from.years_to(to) as f64), 2, 2),
     Signature("date", Function::Date, 2, 3),
     Signature("concat", Function::Concat, 1, 64),
-    Signature("lower", Function::OfText(str::to_lowercase), 1, 1),
-    Signature("upper", Function::OfText(str::to_uppercase), 1, 1),
+    Signature("lower", Function::MapText(str::to_lowercase), 1, 1),
+    Signature("upper", Function::MapText(str::to_uppercase), 1, 1),
     Signature("first", Function::First, 2, 2),
     Signature("last", Function::Last, 2, 2),
     Signature("part", Function::Part, 2, 2),
@@ -76,7 +76,7 @@ const FUNCTIONS: &[Signature] = &[
 
 impl Signature {
     /// Looks up a function's signature by name.
-    pub(super) fn of(name: &str) -> Result<Self, String> {
+    pub(super) fn from_name(name: &str) -> Result<Self, String> {
         FUNCTIONS.iter().copied().find(|known| known.0 == name).ok_or_else(|| {
             let known: Vec<&str> = FUNCTIONS.iter().map(|known| known.0).collect();
             format!("unknown function {name}; the available functions are {}", known.join(", "))
@@ -85,13 +85,16 @@ impl Signature {
 
     /// Validates the arguments and returns the function.
     pub(super) fn check(self, arguments: &[Node]) -> Result<Function, String> {
-        let Self(name, function, fewest, most) = self;
-        if !(fewest..=most).contains(&arguments.len()) {
-            let wanted =
-                if fewest == most { fewest.to_string() } else { format!("{fewest} to {most}") };
+        let Self(name, function, min_arguments, max_arguments) = self;
+        if !(min_arguments..=max_arguments).contains(&arguments.len()) {
+            let wanted = if min_arguments == max_arguments {
+                min_arguments.to_string()
+            } else {
+                format!("{min_arguments} to {max_arguments}")
+            };
             return Err(format!("{name} takes {wanted} arguments, not {}", arguments.len()));
         }
-        let (least, largest) = match (function, arguments.get(1)) {
+        let (min, max) = match (function, arguments.get(1)) {
             (Function::Date, pattern) => {
                 return check_date(pattern, arguments.get(2)).map(|()| function);
             }
@@ -100,11 +103,9 @@ impl Signature {
             _ => return Ok(function),
         };
         match arguments.get(1) {
-            Some(Node::Number(n)) if n.fract() == 0.0 && (least..=largest).contains(n) => {
-                Ok(function)
-            }
+            Some(Node::Number(n)) if n.fract() == 0.0 && (min..=max).contains(n) => Ok(function),
             _ => Err(format!(
-                "the second argument of {name} must be a whole number from {least} to {largest}"
+                "the second argument of {name} must be a whole number from {min} to {max}"
             )),
         }
     }

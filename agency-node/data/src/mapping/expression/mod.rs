@@ -22,14 +22,14 @@ use crate::source::column_format::ColumnFormat;
 use crate::source::{Row, Zone};
 
 /// Maximum length of an expression in bytes.
-const MAX_LENGTH: usize = 4000;
+const MAX_EXPRESSION_BYTES: usize = 4000;
 
 /// A parsed expression.
 #[derive(Debug, Clone)]
 pub(crate) struct Expression {
     root: Node,
     columns: Vec<String>,
-    spells_days: bool,
+    normalises_dates: bool,
 }
 
 /// A node of the syntax tree.
@@ -65,13 +65,13 @@ pub(crate) enum Value<'a> {
     /// A required cell is missing.
     Missing,
     /// The result is undefined.
-    Bad,
+    Invalid,
     /// A finite number.
     Number(f64),
     /// A text.
     Text(Cow<'a, str>),
     /// A boolean.
-    Truth(bool),
+    Boolean(bool),
 }
 
 impl Expression {
@@ -80,16 +80,16 @@ impl Expression {
     /// # Errors
     /// A description of the error and its position.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        if text.len() > MAX_LENGTH {
-            return Err(format!("an expression of more than {MAX_LENGTH} bytes"));
+        if text.len() > MAX_EXPRESSION_BYTES {
+            return Err(format!("an expression of more than {MAX_EXPRESSION_BYTES} bytes"));
         }
         let (root, columns) = parse::parse(text)?;
-        Ok(Self { root, columns, spells_days: false })
+        Ok(Self { root, columns, normalises_dates: false })
     }
 
     /// Sets whether text functions receive dates in canonical form.
-    pub(crate) fn spell_days(&mut self, spells_days: bool) {
-        self.spells_days = spells_days;
+    pub(crate) fn set_date_normalisation(&mut self, normalises_dates: bool) {
+        self.normalises_dates = normalises_dates;
     }
 
     /// Returns the columns that the expression reads, in the order in which their positions must be passed.
@@ -121,7 +121,7 @@ impl Expression {
     }
 
     /// Returns an expression that lists the same columns and is always true.
-    pub(crate) fn always(&self) -> Self {
+    pub(crate) fn always_true(&self) -> Self {
         let one = || Box::new(Node::Number(1.0));
         Self { root: Node::Binary(Operator::Equal { same: true }, one(), one()), ..self.clone() }
     }
@@ -133,19 +133,19 @@ impl Expression {
 
     /// Evaluates the expression. `positions` gives each column's index in `row`, and timestamps are converted to
     /// `zone`.
-    pub(crate) fn value<'a>(&'a self, row: &'a Row, places: &[usize], zone: &Zone) -> Value<'a> {
-        let spells_days = self.spells_days;
-        evaluate::value(&self.root, row, Inputs { places, zone, spells_days })
+    pub(crate) fn value<'a>(&'a self, row: &'a Row, positions: &[usize], zone: &Zone) -> Value<'a> {
+        let normalises_dates = self.normalises_dates;
+        evaluate::value(&self.root, row, Inputs { positions, zone, normalises_dates })
     }
 
     /// Returns whether a date function receives a value that is not a date.
-    pub(crate) fn lacks_date(&self, row: &Row, places: &[usize], zone: &Zone) -> bool {
-        let spells_days = self.spells_days;
-        evaluate::lacks_date(&self.root, row, Inputs { places, zone, spells_days })
+    pub(crate) fn has_invalid_date(&self, row: &Row, positions: &[usize], zone: &Zone) -> bool {
+        let normalises_dates = self.normalises_dates;
+        evaluate::has_invalid_date(&self.root, row, Inputs { positions, zone, normalises_dates })
     }
 
     /// Returns whether the expression is true for a row. Missing and invalid results count as false.
-    pub(crate) fn holds(&self, row: &Row, places: &[usize], zone: &Zone) -> bool {
-        self.value(row, places, zone) == Value::Truth(true)
+    pub(crate) fn holds(&self, row: &Row, positions: &[usize], zone: &Zone) -> bool {
+        self.value(row, positions, zone) == Value::Boolean(true)
     }
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::functions::Signature;
 use super::{Node, Operator};
-use crate::source::names::want_once;
+use crate::source::names::push_unique_column;
 
 /// Maximum nesting depth.
 const MAX_DEPTH: usize = 64;
@@ -29,7 +29,7 @@ pub(super) fn parse(text: &str) -> Result<(Node, Vec<String>), String> {
     let root = parser.expression(0, 0)?;
     match parser.peek() {
         None => Ok((root, parser.columns)),
-        Some((token, at)) => Err(format!("unexpected {} at character {at}", shown(token))),
+        Some((token, at)) => Err(format!("unexpected {} at character {at}", describe_token(token))),
     }
 }
 
@@ -100,11 +100,11 @@ impl Parser {
     fn expect(&mut self, symbol: &'static str) -> Result<(), String> {
         match self.accept(symbol) {
             true => Ok(()),
-            false => Err(format!("{symbol:?} is missing {}", self.place())),
+            false => Err(format!("{symbol:?} is missing {}", self.describe_position())),
         }
     }
 
-    fn place(&self) -> String {
+    fn describe_position(&self) -> String {
         match self.peek() {
             Some((_, at)) => format!("before character {at}"),
             None => "at the end".into(),
@@ -112,13 +112,13 @@ impl Parser {
     }
 
     /// Parses an expression whose operators have a binding power of at least `min_power`.
-    fn expression(&mut self, least: u8, depth: usize) -> Result<Node, String> {
+    fn expression(&mut self, min_power: u8, depth: usize) -> Result<Node, String> {
         if depth > MAX_DEPTH {
             return Err(format!("nested more than {MAX_DEPTH} deep"));
         }
         let mut left = self.operand(depth)?;
         while let Some((operator, power)) = self.peek().and_then(|(token, _)| operator(token)) {
-            if power < least {
+            if power < min_power {
                 break;
             }
             self.at += 1;
@@ -163,11 +163,11 @@ impl Parser {
     }
 
     fn column(&mut self, name: &str) -> Node {
-        Node::Column(want_once(&mut self.columns, name.trim()))
+        Node::Column(push_unique_column(&mut self.columns, name.trim()))
     }
 
     fn call(&mut self, name: &str, depth: usize) -> Result<Node, String> {
-        let signature = Signature::of(name)?;
+        let signature = Signature::from_name(name)?;
         let mut arguments = Vec::new();
         if !self.accept(")") {
             loop {
@@ -204,7 +204,7 @@ fn operator(token: &Token) -> Option<(Operator, u8)> {
     })
 }
 
-fn shown(token: &Token) -> String {
+fn describe_token(token: &Token) -> String {
     match token {
         Token::Number(number) => number.to_string(),
         Token::Text(text) => format!("'{text}'"),

@@ -16,10 +16,10 @@ fn with(text: &str, cells: &[(&str, &str)]) -> Result<String, String> {
     let places: Vec<usize> = expression.columns().iter().map(place).collect();
     Ok(match expression.value(&row, &places, &Zone::new("+01:00").unwrap()) {
         Value::Missing => "missing".into(),
-        Value::Bad => "bad".into(),
+        Value::Invalid => "bad".into(),
         Value::Number(number) => number.to_string(),
         Value::Text(text) => format!("'{text}'"),
-        Value::Truth(truth) => truth.to_string(),
+        Value::Boolean(truth) => truth.to_string(),
     })
 }
 

@@ -9,45 +9,45 @@ use super::Mapping;
 use super::fields::Unmapped as Others;
 use super::rule::Rule;
 use crate::error::{DataError, MappingError};
-use crate::source::batch::Places;
+use crate::source::batch::CellLayout;
 use crate::source::column_format::ColumnFormat;
-use crate::source::{Batch, Cell, Notes, Row, Table, Unmapped, Zone};
+use crate::source::{Batch, Cell, Notes, Row, Table, UnmappedCodes, Zone};
 use tributary_settings::nearest::nearest;
 use tributary_value::matching::fold;
 
 /// Maximum distinct unlisted codes that are recorded per column.
-const KEPT_CODES: usize = 200;
+const MAX_RECORDED_CODES: usize = 200;
 
 /// A mapped table.
-pub struct Mapped<'a> {
+pub struct MappedTable<'a> {
     inner: Box<dyn Table + 'a>,
     mapping: &'a Mapping,
     sources: Vec<ColumnSource<'a>>,
     /// The positions of the row filter's inputs.
     filter: Vec<usize>,
     /// The position and declared format of each source column under `[written]`.
-    written: Vec<(usize, &'a ColumnFormat)>,
+    formats: Vec<(usize, &'a ColumnFormat)>,
     /// The positions of the person column's inputs.
-    names: Option<Vec<usize>>,
+    person_inputs: Option<Vec<usize>>,
     input: Row,
     batches: Batches,
     zone: Zone,
     filtered: u64,
     observed: bool,
     /// The person identifier column. Its cells are never reformatted, because that could merge two people.
-    persons: Option<String>,
+    person_column: Option<String>,
 }
 
 /// The source of one selected column.
 struct ColumnSource<'a> {
     /// `None` if a column of the file is taken as it is.
     rule: Option<(&'a str, &'a Rule)>,
-    places: Vec<usize>,
+    positions: Vec<usize>,
     unlisted: u64,
     codes: BTreeMap<String, u64>,
 }
 
-impl<'a> Mapped<'a> {
+impl<'a> MappedTable<'a> {
     /// Wraps a table with a mapping.
     pub fn new(inner: Box<dyn Table + 'a>, mapping: &'a Mapping) -> Self {
         Self {
@@ -55,25 +55,25 @@ impl<'a> Mapped<'a> {
             mapping,
             sources: Vec::new(),
             filter: Vec::new(),
-            written: Vec::new(),
-            names: None,
+            formats: Vec::new(),
+            person_inputs: None,
             input: Row::default(),
             batches: Batches::default(),
             zone: mapping.zone(),
             filtered: 0,
             observed: false,
-            persons: None,
+            person_column: None,
         }
     }
 
     /// Enables recording of the codes that no code table lists, for the local data report.
-    pub fn observed(self) -> Self {
+    pub fn recording_unlisted_codes(self) -> Self {
         Self { observed: true, ..self }
     }
 
     /// Sets the job's person identifier column.
-    pub fn of_persons(self, column: Option<&str>) -> Self {
-        Self { persons: column.map(|column| column.trim().to_owned()), ..self }
+    pub fn with_person_column(self, column: Option<&str>) -> Self {
+        Self { person_column: column.map(|column| column.trim().to_owned()), ..self }
     }
 
     fn source(
@@ -83,14 +83,14 @@ impl<'a> Mapped<'a> {
     ) -> Result<ColumnSource<'a>, DataError> {
         let mapping = self.mapping;
         let source =
-            |rule, places| ColumnSource { rule, places, unlisted: 0, codes: BTreeMap::new() };
+            |rule, positions| ColumnSource { rule, positions, unlisted: 0, codes: BTreeMap::new() };
         if let Some((name, rule)) = mapping.rule(column) {
-            self.check_alike(column.trim(), name, rule)?;
-            let places = rule.inputs().iter().map(|input| needed.place(input)).collect();
-            return Ok(source(Some((name.as_str(), rule)), places));
+            self.check_name_collision(column.trim(), name, rule)?;
+            let positions = rule.inputs().iter().map(|input| needed.position(input)).collect();
+            return Ok(source(Some((name.as_str(), rule)), positions));
         }
-        match mapping.others {
-            Others::Keep => Ok(source(None, vec![needed.place(column.trim())])),
+        match mapping.unmapped {
+            Others::Keep => Ok(source(None, vec![needed.position(column.trim())])),
             Others::Hide => {
                 let near = nearest(column.trim(), mapping.columns()).map(str::to_owned);
                 Err(DataError::MissingColumn { column: column.to_owned(), nearest: near })
@@ -100,7 +100,12 @@ impl<'a> Mapped<'a> {
 
     /// Rejects a rule that matched only by name folding if the file has a distinct column of the requested name.
     /// Otherwise a label `y` would be confused with a feature `Y`.
-    fn check_alike(&self, column: &str, name: &str, rule: &Rule) -> Result<(), MappingError> {
+    fn check_name_collision(
+        &self,
+        column: &str,
+        name: &str,
+        rule: &Rule,
+    ) -> Result<(), MappingError> {
         if column == name {
             return Ok(());
         }
@@ -118,17 +123,17 @@ impl<'a> Mapped<'a> {
     }
 
     /// Applies missing-value codes, column formats and the time zone before rules and the filter read the cells.
-    fn prepare(&self, input: &mut Row, cells: Places) {
-        self.mapping.missing.blank(input);
-        for (column, written) in &self.written {
-            cells.of(*column).for_each(|at| written.apply_in(input, at, &self.zone));
+    fn prepare(&self, input: &mut Row, cells: CellLayout) {
+        self.mapping.missing.clear_matching_texts(input);
+        for (column, written) in &self.formats {
+            cells.column_cells(*column).for_each(|at| written.apply_in_zone(input, at, &self.zone));
         }
-        self.mapping.missing.blank_numbers(input);
-        let names = self.names.as_deref().unwrap_or_default();
+        self.mapping.missing.clear_matching_numbers(input);
+        let names = self.person_inputs.as_deref().unwrap_or_default();
         let of_rules = self.sources.iter().filter(|source| source.rule.is_some());
-        let read = of_rules.flat_map(|source| &source.places).chain(&self.filter);
+        let read = of_rules.flat_map(|source| &source.positions).chain(&self.filter);
         for column in read.filter(|column| !names.contains(column)) {
-            cells.of(*column).for_each(|at| localise(input, at, &self.zone));
+            cells.column_cells(*column).for_each(|at| localise(input, at, &self.zone));
         }
     }
 
@@ -141,8 +146,8 @@ impl<'a> Mapped<'a> {
                 row.set_defect(defect);
                 return Ok(true);
             }
-            self.prepare(input, Places::OfRow);
-            if let Some(rows) = &self.mapping.rows
+            self.prepare(input, CellLayout::Row);
+            if let Some(rows) = &self.mapping.row_filter
                 && !rows.holds(input, &self.filter, &self.zone)
             {
                 self.filtered += 1;
@@ -152,12 +157,19 @@ impl<'a> Mapped<'a> {
             for (i, source) in self.sources.iter_mut().enumerate() {
                 let (codes, unlisted) = (&mut source.codes, &mut source.unlisted);
                 let observed = self.observed;
-                put(source.rule, (input, &source.places), (&mut *row, i), |code| {
-                    *unlisted += 1;
-                    if observed && (codes.len() < KEPT_CODES || codes.contains_key(code)) {
-                        *codes.entry(code.to_owned()).or_default() += 1;
-                    }
-                });
+                write_mapped_cell(
+                    source.rule,
+                    (input, &source.positions),
+                    (&mut *row, i),
+                    |code| {
+                        *unlisted += 1;
+                        if observed
+                            && (codes.len() < MAX_RECORDED_CODES || codes.contains_key(code))
+                        {
+                            *codes.entry(code.to_owned()).or_default() += 1;
+                        }
+                    },
+                );
             }
             return Ok(true);
         }
@@ -165,7 +177,7 @@ impl<'a> Mapped<'a> {
     }
 
     /// Attributes an error about a source column to the rule that reads the column.
-    fn blame(&self, error: DataError) -> DataError {
+    fn attribute_to_rule(&self, error: DataError) -> DataError {
         let column = match &error {
             DataError::MissingColumn { column, .. }
             | DataError::HeaderBelow { column, .. }
@@ -174,11 +186,11 @@ impl<'a> Mapped<'a> {
             _ => return error,
         };
         let reads = |inputs: &[String]| inputs.iter().any(|input| input == column);
-        let of_steps = self.sources.iter().filter_map(|source| source.rule);
-        let mut of_steps = of_steps.filter(|(_, rule)| reads(rule.inputs()));
-        let rule = match of_steps.next() {
+        let rules = self.sources.iter().filter_map(|source| source.rule);
+        let mut rules = rules.filter(|(_, rule)| reads(rule.inputs()));
+        let rule = match rules.next() {
             Some((name, _)) => format!("columns.{name}"),
-            None if self.mapping.rows.as_ref().is_some_and(|rows| reads(rows.columns())) => {
+            None if self.mapping.row_filter.as_ref().is_some_and(|rows| reads(rows.columns())) => {
                 "rows".to_owned()
             }
             None => return error,
@@ -187,8 +199,8 @@ impl<'a> Mapped<'a> {
     }
 }
 
-impl Table for Mapped<'_> {
-    fn below(&self) -> Option<&dyn Table> {
+impl Table for MappedTable<'_> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(self.inner.as_ref())
     }
 
@@ -202,24 +214,25 @@ impl Table for Mapped<'_> {
             let source = self.source(column, &mut needed)?;
             self.sources.push(source);
         }
-        let filter = self.mapping.rows.iter().flat_map(|rows| rows.columns());
-        self.filter = filter.map(|column| needed.place(column)).collect();
-        let of_person = |column: &&String| Some(column.trim()) == self.persons.as_deref();
+        let filter = self.mapping.row_filter.iter().flat_map(|rows| rows.columns());
+        self.filter = filter.map(|column| needed.position(column)).collect();
+        let of_person = |column: &&String| Some(column.trim()) == self.person_column.as_deref();
         let person = columns.iter().position(|column| of_person(&column));
-        self.names = person.and_then(|at| self.sources.get(at)).map(|source| source.places.clone());
-        let names = self.names.as_deref().unwrap_or_default();
-        let places = needed.places.iter().map(|(column, at)| (fold(column), *at));
-        let places: Vec<(String, usize)> = places.collect();
-        let written = self.mapping.written.iter();
-        self.written = written
+        self.person_inputs =
+            person.and_then(|at| self.sources.get(at)).map(|source| source.positions.clone());
+        let names = self.person_inputs.as_deref().unwrap_or_default();
+        let positions = needed.positions.iter().map(|(column, at)| (fold(column), *at));
+        let positions: Vec<(String, usize)> = positions.collect();
+        let written = self.mapping.column_formats.iter();
+        self.formats = written
             .flat_map(|(name, written)| {
                 let key = fold(name);
-                let places = places.iter().filter(move |(column, _)| *column == key);
-                places.map(move |(_, at)| (*at, written))
+                let positions = positions.iter().filter(move |(column, _)| *column == key);
+                positions.map(move |(_, at)| (*at, written))
             })
             .filter(|(at, _)| !names.contains(at))
             .collect();
-        self.inner.select(&needed.names).map_err(|error| self.blame(error))
+        self.inner.select(&needed.names).map_err(|error| self.attribute_to_rule(error))
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
@@ -235,7 +248,7 @@ impl Table for Mapped<'_> {
 
     fn names(&self) -> Option<Vec<String>> {
         let mut names: Vec<String> = self.mapping.columns().map(str::to_owned).collect();
-        if self.mapping.others == Others::Keep {
+        if self.mapping.unmapped == Others::Keep {
             let inner = self.inner.names()?;
             names.extend(inner.into_iter().filter(|n| !self.mapping.columns.contains_key(n)));
         }
@@ -245,7 +258,7 @@ impl Table for Mapped<'_> {
     fn notes(&self) -> Notes {
         let unmapped_of = |source: &ColumnSource<'_>| {
             let (name, rule) = source.rule?;
-            rule.has_codes().then(|| Unmapped {
+            rule.has_codes().then(|| UnmappedCodes {
                 column: name.to_owned(),
                 cells: source.unlisted,
                 codes: source.codes.iter().map(|(code, count)| (code.clone(), *count)).collect(),
@@ -260,18 +273,18 @@ impl Table for Mapped<'_> {
 }
 
 /// Writes the cell that a rule derives from the given input positions, or copies the input cell if there is no rule.
-fn put(
+fn write_mapped_cell(
     rule: Option<(&str, &Rule)>,
-    (input, places): (&Row, &[usize]),
+    (input, positions): (&Row, &[usize]),
     (row, at): (&mut Row, usize),
     unlisted: impl FnOnce(&str),
 ) {
     let Some((_, rule)) = rule else {
-        return places.iter().for_each(|place| row.copy(at, input, *place));
+        return positions.iter().for_each(|position| row.copy(at, input, *position));
     };
-    rule.apply(input, places, (&mut *row, at), unlisted);
-    if let [place] = places {
-        row.keep_precision(at, input, *place);
+    rule.apply(input, positions, (&mut *row, at), unlisted);
+    if let [position] = positions {
+        row.keep_precision(at, input, *position);
     }
 }
 
@@ -288,13 +301,13 @@ fn localise(row: &mut Row, at: usize, zone: &Zone) {
 #[derive(Default)]
 struct NeededColumns {
     names: Vec<String>,
-    places: HashMap<String, usize>,
+    positions: HashMap<String, usize>,
 }
 
 impl NeededColumns {
-    fn place(&mut self, column: &str) -> usize {
+    fn position(&mut self, column: &str) -> usize {
         let next = self.names.len();
-        let place = *self.places.entry(column.to_owned()).or_insert(next);
+        let place = *self.positions.entry(column.to_owned()).or_insert(next);
         if place == next {
             self.names.push(column.to_owned());
         }

@@ -51,27 +51,29 @@ pub(super) fn names(width: usize) -> Vec<String> {
 }
 
 pub(super) fn types(dice: &mut Dice, width: usize) -> Vec<&'static str> {
-    (0..width).map(|_| dice.of(&TYPES)).collect()
+    (0..width).map(|_| dice.choose(&TYPES)).collect()
 }
 
 /// Returns one of about `values` distinct integers.
 fn whole(dice: &mut Dice, values: usize) -> i64 {
     match dice.one_in(30) {
-        true => dice.of(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2]),
+        true => {
+            dice.choose(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2])
+        }
         false => dice.below(values) as i64,
     }
 }
 
 fn real(dice: &mut Dice, values: usize) -> f64 {
     match dice.one_in(20) {
-        true => dice.of(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17]),
-        false => whole(dice, values) as f64 / dice.of(&[1.0, 10.0]),
+        true => dice.choose(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17]),
+        false => whole(dice, values) as f64 / dice.choose(&[1.0, 10.0]),
     }
 }
 
 fn text(dice: &mut Dice, values: usize) -> Vec<u8> {
     match dice.one_in(2) {
-        true => dice.of(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec(),
+        true => dice.choose(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec(),
         false => real(dice, values).to_string().into_bytes(),
     }
 }
@@ -79,18 +81,18 @@ fn text(dice: &mut Dice, values: usize) -> Vec<u8> {
 /// Writes columns of these types with random writer settings. Some columns have no missing cells.
 pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize) {
     let field = |(of, name): (&&str, String)| {
-        let repetition = dice.of(&["optional", "optional", "required"]);
+        let repetition = dice.choose(&["optional", "optional", "required"]);
         format!("{repetition} {};", of.replace(" _", &format!(" {name}")))
     };
     let fields: String = types.iter().zip(names(types.len())).map(field).collect();
     let schema = Arc::new(parse_message_type(&format!("message t {{ {fields} }}")).unwrap());
     let mut properties = WriterProperties::builder()
-        .set_writer_version(dice.of(&[WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0]))
-        .set_compression(dice.of(&[Compression::UNCOMPRESSED, Compression::SNAPPY]))
+        .set_writer_version(dice.choose(&[WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0]))
+        .set_compression(dice.choose(&[Compression::UNCOMPRESSED, Compression::SNAPPY]))
         .set_dictionary_enabled(!dice.one_in(4))
         // Once the dictionary is full, later pages use plain encoding.
-        .set_dictionary_page_size_limit(dice.of(&[100, 1 << 20]))
-        .set_data_page_row_count_limit(dice.of(&[40, 1000, 20_000]))
+        .set_dictionary_page_size_limit(dice.choose(&[100, 1 << 20]))
+        .set_data_page_row_count_limit(dice.choose(&[40, 1000, 20_000]))
         .set_write_batch_size(20);
     for field in schema.get_fields() {
         if matches!(field.get_physical_type(), Type::DOUBLE | Type::INT32) && dice.one_in(3) {
@@ -102,11 +104,12 @@ pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize)
     let mut writer = SerializedFileWriter::new(file, schema.clone(), properties).unwrap();
     let mut left = rows;
     while left > 0 {
-        let rows = dice.of(&[0, left / 3 + 1, left]);
+        let rows = dice.choose(&[0, left / 3 + 1, left]);
         left -= rows;
         let mut group = writer.next_row_group().unwrap();
         for field in schema.get_fields() {
-            let gaps = if field.is_optional() { dice.of(&[1, 3, 10, 10, usize::MAX]) } else { 0 };
+            let gaps =
+                if field.is_optional() { dice.choose(&[1, 3, 10, 10, usize::MAX]) } else { 0 };
             let levels: Vec<i16> =
                 (0..rows).map(|_| (gaps == 0 || !dice.one_in(gaps)).into()).collect();
             let mut column = group.next_column().unwrap().unwrap();
@@ -119,7 +122,7 @@ pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize)
 }
 
 fn write(dice: &mut Dice, column: &mut ColumnWriter<'_>, levels: &[i16]) {
-    let values = dice.of(&[3, 12, 12, 100_000]);
+    let values = dice.choose(&[3, 12, 12, 100_000]);
     macro_rules! write {
         ($writer:expr, $value:expr) => {{
             let cells: Vec<_> = levels.iter().filter(|level| **level > 0).map(|_| $value).collect();
@@ -148,10 +151,10 @@ fn write(dice: &mut Dice, column: &mut ColumnWriter<'_>, levels: &[i16]) {
 
 /// Rows of which some are ragged, blank, or have quotation marks in any place.
 pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
-    let delimiter = dice.of(&[b",", b",", b";", b"\t"]);
-    let line_end = dice.of(&["\n", "\n", "\r\n", "\r"]).as_bytes();
-    let (quoted, odd) = (dice.of(&[1, 3, usize::MAX]), dice.of(&[8, 100, usize::MAX]));
-    let values = dice.of(&[3, 12, 100_000]);
+    let delimiter = dice.choose(&[b",", b",", b";", b"\t"]);
+    let line_end = dice.choose(&["\n", "\n", "\r\n", "\r"]).as_bytes();
+    let (quoted, odd) = (dice.choose(&[1, 3, usize::MAX]), dice.choose(&[8, 100, usize::MAX]));
+    let values = dice.choose(&[3, 12, 100_000]);
     let names: Vec<Vec<u8>> = names(width).into_iter().map(String::into_bytes).collect();
     let mut lines = vec![names.join(&delimiter[..])];
     for _ in 0..rows {
@@ -160,8 +163,12 @@ pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
             let text = text(dice, values);
             let (before, behind) = match (dice.one_in(odd), dice.one_in(quoted)) {
                 (true, _) => (
-                    dice.of(&["", "\"", "\"", " \"", "=\"", "\"\"", "\"x\n", "\"\\\"", "\"x,;\t"]),
-                    dice.of(&["", "\"", "\"", "\" ", "\"x", "\"\"\"", "\\\"", "\r", "\r\"", "\n"]),
+                    dice.choose(&[
+                        "", "\"", "\"", " \"", "=\"", "\"\"", "\"x\n", "\"\\\"", "\"x,;\t",
+                    ]),
+                    dice.choose(&[
+                        "", "\"", "\"", "\" ", "\"x", "\"\"\"", "\\\"", "\r", "\r\"", "\n",
+                    ]),
                 ),
                 (false, true) => ("\"", "\""),
                 (false, false) => ("", ""),
@@ -170,7 +177,7 @@ pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
         };
         lines.push((0..cells).map(cell).collect::<Vec<_>>().join(&delimiter[..]));
     }
-    lines.extend(dice.some(1, |_| Vec::new()));
+    lines.extend(dice.vec_up_to(1, |_| Vec::new()));
     std::fs::write(path, lines.join(line_end)).unwrap();
 }
 

@@ -2,7 +2,7 @@
 //! counts and errors, and consume the same randomness.
 
 mod files;
-mod questions;
+mod queries;
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
 use super::*;
-use crate::mapping::{Mapped, Mapping};
+use crate::mapping::{MappedTable, Mapping};
 use crate::source::{Batch, open};
 
 /// A random generator for test cases.
@@ -25,23 +25,23 @@ impl Dice {
         self.below(cases) == 0
     }
 
-    fn of<T: Clone>(&mut self, choices: &[T]) -> T {
+    fn choose<T: Clone>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len())].clone()
     }
 
-    fn some<T>(&mut self, most: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
+    fn vec_up_to<T>(&mut self, most: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
         (0..self.below(most + 1)).map(|_| one(self)).collect()
     }
 }
 
 /// A table that yields either only rows or only batches.
 struct Either<'a> {
-    table: Mapped<'a>,
+    table: MappedTable<'a>,
     by_batches: bool,
 }
 
 impl Table for Either<'_> {
-    fn below(&self) -> Option<&dyn Table> {
+    fn wrapped(&self) -> Option<&dyn Table> {
         Some(&self.table)
     }
 
@@ -64,10 +64,11 @@ impl Table for Either<'_> {
 fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<QuerySums> {
     let parsed = Mapping::parse(mapping).unwrap();
     let [rows, batches] = [false, true].map(|by_batches| {
-        let table = Mapped::new(open(path, parsed.reading(path)).ok()?, &parsed);
-        let table = table.of_persons(spec.person.as_ref().map(|person| person.column.as_str()));
+        let table = MappedTable::new(open(path, parsed.read_options(path)).ok()?, &parsed);
+        let table =
+            table.with_person_column(spec.person.as_ref().map(|person| person.column.as_str()));
         let (mut table, mut rng) = (Either { table, by_batches }, ChaCha20Rng::seed_from_u64(5));
-        let sums = count(&mut table, spec, grid, &mut rng).ok()?;
+        let sums = compute_sums(&mut table, spec, grid, &mut rng).ok()?;
         Some((sums, table.notes().filtered, rng.next_u64()))
     });
     assert!(rows == batches, "{}\n{mapping}\n{spec:?}\n{rows:?}\n{batches:?}", path.display());
@@ -78,9 +79,9 @@ fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<Q
 fn ask(dice: &mut Dice, path: &Path, columns: &[String], times: usize) -> Vec<Option<QuerySums>> {
     let one = |_| {
         // Three grids: unit steps, that of a private release, and one so fine that sums overflow.
-        let grid = Grid::finest(dice.of(&[1 << 62, 1 << 49, 1 << 49, 1]));
-        let (mapping, columns) = questions::mapping(dice, columns, path);
-        compare(path, &mapping, &questions::question(dice, &columns), grid)
+        let grid = Grid::finest(dice.choose(&[1 << 62, 1 << 49, 1 << 49, 1]));
+        let (mapping, columns) = queries::mapping(dice, columns, path);
+        compare(path, &mapping, &queries::question(dice, &columns), grid)
     };
     (0..times).map(one).collect()
 }
@@ -100,15 +101,16 @@ fn assert_varied(answers: &[Option<QuerySums>]) {
         |is: fn(&QuerySums) -> bool| answers.iter().flatten().filter(|sums| is(sums)).count();
     assert!(with(|found| found.sums.iter().any(|sum| *sum != 0)) * 2 > answers.len());
     assert!(with(|found| found.sums.iter().any(|sum| *sum < 0)) * 10 > answers.len());
-    assert!(with(|found| found.unread > 0) * 20 > answers.len());
+    assert!(with(|found| found.skipped_rows > 0) * 20 > answers.len());
     assert!(with(|found| found.bad_numbers > 0) * 20 > answers.len());
-    assert!(with(|found| !found.beyond.is_empty()) * 20 > answers.len());
+    assert!(with(|found| !found.clamped_columns.is_empty()) * 20 > answers.len());
 }
 
 #[test]
 fn parquet_files_of_all_types_and_encodings() {
     assert_varied(&cases(100, |dice, folder| {
-        let (path, rows) = (folder.join("t.parquet"), dice.of(&[0, 1, 50, 300, 300, 300, 4500]));
+        let (path, rows) =
+            (folder.join("t.parquet"), dice.choose(&[0, 1, 50, 300, 300, 300, 4500]));
         let types = files::types(dice, 4);
         files::parquet(dice, &path, &types, rows);
         ask(dice, &path, &files::names(4), 8)
@@ -125,7 +127,7 @@ fn folders_whose_files_differ() {
             types[dice.below(4)] = files::types(dice, 1)[0];
             // The last file lacks a column, but has too few rows to change the folder's schema.
             let (width, rows) =
-                if part == 3 { (3, 20) } else { (4, dice.of(&[0, 200, 200, 4200])) };
+                if part == 3 { (3, 20) } else { (4, dice.choose(&[0, 200, 200, 4200])) };
             files::parquet(dice, &within.join("t.parquet"), &types[..width], rows);
         }
         ask(dice, folder, &files::names(5), 6)
@@ -155,8 +157,9 @@ fn damaged_parquet_files() {
 #[test]
 fn csv_files_with_lines_of_every_kind() {
     assert_varied(&cases(120, |dice, folder| {
-        let (path, rows) = (folder.join("t.csv"), dice.of(&[0, 1, 50, 300, 300, 300, 300, 4500]));
-        let width = dice.of(&[1, 2, 4, 4]);
+        let (path, rows) =
+            (folder.join("t.csv"), dice.choose(&[0, 1, 50, 300, 300, 300, 300, 4500]));
+        let width = dice.choose(&[1, 2, 4, 4]);
         files::csv(dice, &path, width, rows);
         ask(dice, &path, &files::names(width), 8)
     }));
@@ -171,7 +174,7 @@ fn more_values_than_are_remembered() {
         let mapping = "rows = \"c1 != 3\"\n[columns.m]\nexpr = \"c0 / 3 + c1\"\n";
         let mut answers = Vec::new();
         for person in [None, Some(("c2", 2))] {
-            let spec = questions::of_long(person);
+            let spec = queries::long_table_query(person);
             let grid = Grid::finest(1 << 49);
             answers.extend(paths.iter().map(|path| compare(path, mapping, &spec, grid).unwrap()));
         }

@@ -5,21 +5,21 @@ mod values;
 use std::collections::{BTreeSet, HashSet};
 
 use tributary_value::calendar::Moment;
-use tributary_value::matching::{is_coded, is_missing};
+use tributary_value::matching::{is_missing, is_numeric_code};
 use tributary_value::{money, number, spellings};
 
-use self::values::{Days, Numbers};
+use self::values::{DateStats, NumberStats};
 use crate::source::{Cell, Number, Row, Table, Zone};
 
 /// Maximum length in bytes of a text that a query can list.
-const LONGEST: usize = 256;
+const MAX_LISTED_TEXT_BYTES: usize = 256;
 
 /// Number of failed date parses after which a column without any date is no longer probed.
-const ENOUGH: u64 = 10_000;
+const MAX_DATE_PROBES: u64 = 10_000;
 
 /// Limits on the distinct values collected per column. A column that exceeds its limit gets no list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Most {
+pub struct DistinctLimits {
     /// The limit for numbers and for dates.
     pub numbers: usize,
     /// The limit for texts.
@@ -39,9 +39,9 @@ pub enum Kind {
         values: Option<Vec<f64>>,
     },
     /// `true` and `false`.
-    Truth,
+    Boolean,
     /// Every non-missing cell is a date or timestamp.
-    Days(Span),
+    Dates(Span),
     /// Anything else.
     Texts {
         /// The distinct values in ascending order with spellings merged, unless there are too many or one is too long.
@@ -52,7 +52,7 @@ pub enum Kind {
         days: Option<Span>,
     },
     /// Every cell is missing.
-    Nothing,
+    Empty,
 }
 
 /// The range of a column's dates or timestamps.
@@ -71,13 +71,13 @@ pub struct Span {
 /// Accumulated statistics of one column.
 #[derive(Debug, Clone)]
 pub struct Profile {
-    most: Most,
+    limits: DistinctLimits,
     /// Number of non-missing cells.
     cells: u64,
-    numbers: Numbers,
-    days: Days,
+    numbers: NumberStats,
+    days: DateStats,
     /// Numbers such as `20130210`, which are read as dates if the column has other dates.
-    dated: Days,
+    numeric_dates: DateStats,
     /// Number of cells that contain digits but are neither numbers nor dates.
     others: u64,
     /// Whether the column holds only dates in some table.
@@ -91,64 +91,64 @@ pub struct Profile {
     /// Distinct texts of each table.
     texts: Option<Vec<HashSet<Box<[u8]>>>>,
     /// The conventional missing-value markers seen. They are kept because in a column of codes `NA` may be Namibia.
-    gaps: HashSet<Box<[u8]>>,
+    missing_markers: HashSet<Box<[u8]>>,
 }
 
 /// Per-table context for profiling cells.
-pub(super) struct Seeing {
+pub(super) struct ProfileContext {
     /// Whether the file format explicitly types its cells as text.
     is_typed: bool,
     zone: Zone,
     scratch: Vec<u8>,
 }
 
-impl Seeing {
-    pub(super) fn of(table: &dyn Table) -> Self {
+impl ProfileContext {
+    pub(super) fn from_table(table: &dyn Table) -> Self {
         Self { is_typed: table.has_typed_texts(), zone: table.zone(), scratch: Vec::new() }
     }
 }
 
 impl Profile {
     /// Creates an empty profile.
-    pub fn new(most: Most) -> Self {
+    pub fn new(limits: DistinctLimits) -> Self {
         Self {
-            most,
+            limits,
             cells: 0,
-            numbers: Numbers::none(),
-            days: Days::none(),
-            dated: Days::none(),
+            numbers: NumberStats::empty(),
+            days: DateStats::empty(),
+            numeric_dates: DateStats::empty(),
             others: 0,
             is_dated: false,
             is_coded: false,
             currencies: BTreeSet::new(),
             has_blanks: false,
             texts: Some(vec![HashSet::new()]),
-            gaps: HashSet::new(),
+            missing_markers: HashSet::new(),
         }
     }
 
     /// Adds a cell to the profile.
-    pub(super) fn see(&mut self, row: &Row, at: usize, seeing: &mut Seeing) {
-        let Seeing { is_typed, zone, scratch } = seeing;
+    pub(super) fn observe(&mut self, row: &Row, at: usize, context: &mut ProfileContext) {
+        let ProfileContext { is_typed, zone, scratch } = context;
         let cell = row.cell(at);
-        let number = match (row.meaning(at), cell) {
+        let number = match (row.number_override(at), cell) {
             (_, Cell::Missing) => return self.has_blanks = true,
             (Some(Number::Finite(number)), Cell::Text(text)) if has_digits(text) => Some(number),
-            (_, Cell::Text(text)) => number::amount(text),
+            (_, Cell::Text(text)) => number::parse_amount(text),
             (_, Cell::Integer(number)) => Some(number as f64),
             (_, Cell::Real(number)) => Some(number).filter(|number| number.is_finite()),
         };
         let text = cell.text(scratch);
         if number.is_none() && is_missing(text) {
-            self.gaps.insert(text.into());
+            self.missing_markers.insert(text.into());
             return;
         }
         self.cells += 1;
         match number {
             Some(number) => {
                 // Probe only while all numbers so far are valid dates: among other numbers, `20130210` is a number.
-                if text.len() == 8 && self.dated.count == self.numbers.count {
-                    self.dated.add(zone.moment(text));
+                if text.len() == 8 && self.numeric_dates.count == self.numbers.count {
+                    self.numeric_dates.add(zone.parse_moment(text));
                 }
                 self.numbers.add(number);
                 if let Cell::Text(text) = cell
@@ -158,62 +158,62 @@ impl Profile {
                 }
                 self.is_coded |= match cell {
                     Cell::Text(text) => is_code(text, number, *is_typed),
-                    Cell::Integer(_) => number.abs() >= number::EXACT,
+                    Cell::Integer(_) => number.abs() >= number::MAX_EXACT_INTEGER,
                     Cell::Missing | Cell::Real(_) => false,
                 };
             }
-            None if has_digits(text) && (self.days.count > 0 || self.others < ENOUGH) => {
+            None if has_digits(text) && (self.days.count > 0 || self.others < MAX_DATE_PROBES) => {
                 let before = self.days.count;
-                self.days.add(zone.moment(text));
+                self.days.add(zone.parse_moment(text));
                 self.others += u64::from(self.days.count == before);
             }
             None => {}
         }
         let texts = self.texts.as_mut().and_then(|tables| tables.last_mut());
         match texts {
-            Some(_) if text.len() > LONGEST => self.texts = None,
+            Some(_) if text.len() > MAX_LISTED_TEXT_BYTES => self.texts = None,
             Some(texts) if !texts.contains(text) => _ = texts.insert(text.into()),
             _ => {}
         }
-        self.limit();
+        self.enforce_limits();
     }
 
     /// Drops the lists of distinct values that exceed their limits.
-    fn limit(&mut self) {
-        let Most { numbers, texts } = self.most;
+    fn enforce_limits(&mut self) {
+        let DistinctLimits { numbers, texts } = self.limits;
         self.numbers.values.take_if(|values| values.len() > numbers);
         self.days.values.take_if(|values| values.len() > numbers);
-        self.dated.values.take_if(|values| values.len() > numbers);
+        self.numeric_dates.values.take_if(|values| values.len() > numbers);
         self.texts.take_if(|tables| tables.iter().any(|table| table.len() > texts));
     }
 
     /// Merges the profile of the same column in another table.
-    pub fn join(&mut self, other: Self) {
-        self.is_dated = self.holds_days() || other.holds_days();
+    pub fn merge(&mut self, other: Self) {
+        self.is_dated = self.holds_only_dates() || other.holds_only_dates();
         self.has_blanks |= other.has_blanks;
         self.currencies.extend(other.currencies);
-        self.dated.join(other.dated);
+        self.numeric_dates.merge(other.numeric_dates);
         self.others += other.others;
         self.cells += other.cells;
         self.is_coded |= other.is_coded;
-        self.numbers.join(other.numbers);
-        self.days.join(other.days);
-        self.gaps.extend(other.gaps);
+        self.numbers.merge(other.numbers);
+        self.days.merge(other.days);
+        self.missing_markers.extend(other.missing_markers);
         let texts = self.texts.take().zip(other.texts);
         self.texts = texts.map(|(a, b)| a.into_iter().chain(b).collect());
-        self.limit();
+        self.enforce_limits();
     }
 
     /// Returns whether the column holds only dates in some table.
-    fn holds_days(&self) -> bool {
+    fn holds_only_dates(&self) -> bool {
         self.is_dated || (self.days.count > 0 && self.days.count == self.cells)
     }
 
     /// Returns a missing-value marker that is treated as a value although the column also has empty cells.
-    pub fn gaps(&self) -> Option<&[u8]> {
+    pub fn missing_markers(&self) -> Option<&[u8]> {
         let is_value =
             matches!(self.kind(), Kind::Texts { values: Some(_), numbers: None, days: None });
-        self.gaps.iter().min().filter(|_| self.has_blanks && is_value).map(AsRef::as_ref)
+        self.missing_markers.iter().min().filter(|_| self.has_blanks && is_value).map(AsRef::as_ref)
     }
 
     /// The currencies of its amounts, if there are several.
@@ -227,11 +227,11 @@ impl Profile {
         let Self { cells, numbers, .. } = self;
         let mut days = self.days.clone();
         // In a column with dates, numbers count as dates if all of them are valid dates.
-        if days.count > 0 && self.dated.count == numbers.count {
-            days.join(self.dated.clone());
+        if days.count > 0 && self.numeric_dates.count == numbers.count {
+            days.merge(self.numeric_dates.clone());
         }
         match *cells {
-            0 => return Kind::Nothing,
+            0 => return Kind::Empty,
             // A sum over several currencies is meaningless.
             _ if self.currencies.len() > 1 => {
                 return Kind::Texts { values: self.values(), numbers: None, days: None };
@@ -247,27 +247,28 @@ impl Profile {
         }
         let span = days.span();
         if let Some(span) = span.clone().filter(|_| days.count == *cells) {
-            return Kind::Days(span);
+            return Kind::Dates(span);
         }
         let range = (2 * numbers.count > *cells).then_some((numbers.min, numbers.max));
         // One agency's unrecognised format must not hide another agency's dates.
-        let days = span.filter(|_| self.holds_days() || 2 * days.count >= *cells);
+        let days = span.filter(|_| self.holds_only_dates() || 2 * days.count >= *cells);
         let values = self.values();
         let is = |text: &String, word: &str| text.eq_ignore_ascii_case(word);
         match values {
             Some(values) if values.iter().all(|text| is(text, "true") || is(text, "false")) => {
-                Kind::Truth
+                Kind::Boolean
             }
             values => {
                 // `NA` is missing among numbers and dates, but a value among codes.
                 let are_codes = (range.is_none() || self.is_coded) && days.is_none();
-                let gaps = self.gaps.iter().filter(|_| are_codes);
-                let gaps: Vec<String> =
-                    gaps.map(|text| String::from_utf8_lossy(text).into_owned()).collect();
-                let gaps = sorted(gaps);
-                let gaps = spellings::merged(gaps.iter().map(|text| [text.as_str()]));
-                let gaps = gaps.into_iter().map(str::to_owned).collect::<Vec<_>>();
-                let values = values.map(|values| sorted([values, gaps].concat()));
+                let markers = self.missing_markers.iter().filter(|_| are_codes);
+                let markers: Vec<String> =
+                    markers.map(|text| String::from_utf8_lossy(text).into_owned()).collect();
+                let markers = sorted(markers);
+                let markers =
+                    spellings::merge_value_lists(markers.iter().map(|text| [text.as_str()]));
+                let markers = markers.into_iter().map(str::to_owned).collect::<Vec<_>>();
+                let values = values.map(|values| sorted([values, markers].concat()));
                 Kind::Texts { values, numbers: range, days }
             }
         }
@@ -279,9 +280,10 @@ impl Profile {
             sorted(table.iter().map(|text| String::from_utf8_lossy(text).into_owned()).collect())
         };
         let lists: Vec<Vec<String>> = self.texts.as_ref()?.iter().map(list).collect();
-        let merged = spellings::merged(lists.iter().map(|list| list.iter().map(String::as_str)));
+        let merged =
+            spellings::merge_value_lists(lists.iter().map(|list| list.iter().map(String::as_str)));
         let values = merged.into_iter().map(str::to_owned).collect::<Vec<_>>();
-        (values.len() <= self.most.texts).then_some(values)
+        (values.len() <= self.limits.texts).then_some(values)
     }
 }
 
@@ -312,5 +314,5 @@ fn is_code(text: &[u8], number: f64, is_typed: bool) -> bool {
         return false;
     }
     let text = std::str::from_utf8(text).unwrap_or_default();
-    is_coded(text) || (is_typed && number.to_string() != text)
+    is_numeric_code(text) || (is_typed && number.to_string() != text)
 }

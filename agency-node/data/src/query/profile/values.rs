@@ -7,7 +7,7 @@ use tributary_value::calendar::Moment;
 use super::Span;
 
 #[derive(Debug, Clone)]
-pub(super) struct Numbers {
+pub(super) struct NumberStats {
     pub(super) count: u64,
     pub(super) min: f64,
     pub(super) max: f64,
@@ -16,15 +16,15 @@ pub(super) struct Numbers {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Days {
+pub(super) struct DateStats {
     pub(super) count: u64,
     pub(super) ends: Option<(Moment, Moment)>,
     pub(super) times: bool,
     pub(super) values: Option<HashSet<Moment>>,
 }
 
-impl Numbers {
-    pub(super) fn none() -> Self {
+impl NumberStats {
+    pub(super) fn empty() -> Self {
         let (min, max) = (f64::INFINITY, f64::NEG_INFINITY);
         Self { count: 0, min, max, values: Some(HashSet::new()) }
     }
@@ -36,10 +36,10 @@ impl Numbers {
         self.values.iter_mut().for_each(|values| _ = values.insert((number + 0.0).to_bits()));
     }
 
-    pub(super) fn join(&mut self, other: Self) {
+    pub(super) fn merge(&mut self, other: Self) {
         self.count += other.count;
         (self.min, self.max) = (self.min.min(other.min), self.max.max(other.max));
-        self.values = joined(self.values.take(), other.values);
+        self.values = union_of_sets(self.values.take(), other.values);
     }
 
     pub(super) fn list(&self) -> Option<Vec<f64>> {
@@ -50,8 +50,8 @@ impl Numbers {
     }
 }
 
-impl Days {
-    pub(super) fn none() -> Self {
+impl DateStats {
+    pub(super) fn empty() -> Self {
         Self { count: 0, ends: None, times: false, values: Some(HashSet::new()) }
     }
 
@@ -67,14 +67,14 @@ impl Days {
         self.values.iter_mut().for_each(|values| _ = values.insert(moment));
     }
 
-    pub(super) fn join(&mut self, other: Self) {
+    pub(super) fn merge(&mut self, other: Self) {
         self.count += other.count;
         self.times |= other.times;
         self.ends = match (self.ends, other.ends) {
             (Some((a, b)), Some((c, d))) => Some((a.min(c), b.max(d))),
             (ends, None) | (None, ends) => ends,
         };
-        self.values = joined(self.values.take(), other.values);
+        self.values = union_of_sets(self.values.take(), other.values);
     }
 
     pub(super) fn span(&self) -> Option<Span> {
@@ -88,7 +88,7 @@ impl Days {
     }
 }
 
-fn joined<T: Eq + std::hash::Hash>(
+fn union_of_sets<T: Eq + std::hash::Hash>(
     a: Option<HashSet<T>>,
     b: Option<HashSet<T>>,
 ) -> Option<HashSet<T>> {

@@ -6,37 +6,42 @@
 use std::collections::BTreeSet;
 
 use tributary_job::query::{Column, Measure, QuerySpec, Tally, TimeField, TimePart, TimeUnit};
-use tributary_value::calendar::DAY;
+use tributary_value::calendar::SECONDS_PER_DAY;
 
 use super::cuts;
-use super::reader::{Reader, Source, Typed};
+use super::reader::{Reader, Source, TypedColumn};
 use super::request::{CellType, Classes, Factor, Periods};
-use crate::query::condition::place;
+use crate::query::condition::column_index;
 
 /// Returns the equivalence classes of each selected column.
-pub(super) fn of(reader: &Reader<'_>, spec: &QuerySpec) -> Vec<(usize, Classes)> {
+pub(super) fn column_classes(reader: &Reader<'_>, spec: &QuerySpec) -> Vec<(usize, Classes)> {
     let products = products(spec);
-    let by_text = by_text(reader, spec, &products);
+    let by_text = columns_grouped_by_text(reader, spec, &products);
     let classes = |column: usize| {
-        let asked = spec.columns.iter().zip(&reader.sources).enumerate();
-        let asked = asked.filter_map(|(at, ((name, asked), source))| {
+        let direct = spec.columns.iter().zip(&reader.sources).enumerate();
+        let direct = direct.filter_map(|(at, ((name, direct), source))| {
             let typed = source.typed.as_ref().filter(|typed| typed.column == column)?;
             let is_summed = products.iter().flatten().any(|factor| *factor == at);
-            Some(Asked { name, column: asked, typed, is_summed })
+            Some(DirectColumn { name, column: direct, typed, is_summed })
         });
-        let asked: Vec<Asked<'_>> = asked.filter(|_| !by_text.contains(&column)).collect();
-        match asked.first().map(|asked| asked.typed.cell_type) {
-            Some(CellType::Integer | CellType::Real) => numbers(&asked, spec),
-            Some(CellType::Moment) => moments(&asked, spec, Vec::new()),
-            Some(CellType::Instant) => moments(&asked, spec, reader.zone.offsets(Classes::YEARS)),
+        let direct: Vec<DirectColumn<'_>> = direct.filter(|_| !by_text.contains(&column)).collect();
+        match direct.first().map(|direct| direct.typed.cell_type) {
+            Some(CellType::Integer | CellType::Real) => number_classes(&direct, spec),
+            Some(CellType::Moment) => time_classes(&direct, spec, Vec::new()),
+            Some(CellType::Instant) => {
+                time_classes(&direct, spec, reader.zone.offsets(Classes::YEARS))
+            }
             Some(CellType::Other) | None => Classes::Texts,
         }
     };
-    reader.chosen.iter().map(|column| (*column, classes(*column))).collect()
+    reader.selected.iter().map(|column| (*column, classes(*column))).collect()
 }
 
 /// Returns, for each query column, the database column that is summed because its values vary within a group.
-pub(super) fn summed(reader: &Reader<'_>, classes: &[(usize, Classes)]) -> Vec<Option<usize>> {
+pub(super) fn summed_columns(
+    reader: &Reader<'_>,
+    classes: &[(usize, Classes)],
+) -> Vec<Option<usize>> {
     let differs = |column: &usize| {
         classes.iter().any(|(at, of)| at == column && matches!(of, Classes::Numbers { .. }))
     };
@@ -45,10 +50,10 @@ pub(super) fn summed(reader: &Reader<'_>, classes: &[(usize, Classes)]) -> Vec<O
 }
 
 /// A query column that corresponds directly to a database column.
-struct Asked<'a> {
+struct DirectColumn<'a> {
     name: &'a str,
     column: &'a Column,
-    typed: &'a Typed,
+    typed: &'a TypedColumn,
     is_summed: bool,
 }
 
@@ -57,7 +62,7 @@ fn products(spec: &QuerySpec) -> Vec<Vec<usize>> {
     let factors = |measure| match measure {
         Measure::Product(columns, powers) => {
             let factors = columns.iter().zip(powers).filter(|(_, power)| *power > 0);
-            factors.map(|(name, _)| place(name, spec)).collect()
+            factors.map(|(name, _)| column_index(name, spec)).collect()
         }
         Measure::Rows | Measure::Missing(_) => Vec::new(),
     };
@@ -65,8 +70,12 @@ fn products(spec: &QuerySpec) -> Vec<Vec<usize>> {
 }
 
 /// Returns the database columns that must be grouped by exact text.
-fn by_text(reader: &Reader<'_>, spec: &QuerySpec, products: &[Vec<usize>]) -> BTreeSet<usize> {
-    let mut by_text: BTreeSet<usize> = reader.filtered_by.iter().copied().collect();
+fn columns_grouped_by_text(
+    reader: &Reader<'_>,
+    spec: &QuerySpec,
+    products: &[Vec<usize>],
+) -> BTreeSet<usize> {
+    let mut by_text: BTreeSet<usize> = reader.filter_columns.iter().copied().collect();
     for (column, source) in spec.columns.values().zip(&reader.sources) {
         if !source.typed.as_ref().is_some_and(|typed| has_classes(column, typed)) {
             by_text.extend(&source.inputs);
@@ -90,46 +99,52 @@ fn by_text(reader: &Reader<'_>, spec: &QuerySpec, products: &[Vec<usize>]) -> BT
     }
 }
 
-fn has_classes(column: &Column, typed: &Typed) -> bool {
+fn has_classes(column: &Column, typed: &TypedColumn) -> bool {
     match column {
         Column::Number { min, max } => {
-            min.abs().max(max.abs()) <= Factor::LARGEST && max - min >= 2.0 / Factor::LARGEST
+            min.abs().max(max.abs()) <= Factor::MAX_BOUND && max - min >= 2.0 / Factor::MAX_BOUND
         }
         // A missing-value code must neither fall within a period nor represent one.
         Column::Time { .. } => typed.codes.iter().all(|code| {
-            let near = Classes::YEARS.start - 7 * DAY..Classes::YEARS.end + 7 * DAY;
+            let near = Classes::YEARS.start - 7 * SECONDS_PER_DAY
+                ..Classes::YEARS.end + 7 * SECONDS_PER_DAY;
             !near.contains(&(*code as i64))
         }),
         Column::Text { .. } => false,
     }
 }
 
-fn numbers(asked: &[Asked<'_>], spec: &QuerySpec) -> Classes {
-    let apart = cuts::ordered(asked.iter().flat_map(|asked| asked.typed.codes.clone()).collect());
-    let cuts = asked.iter().flat_map(|asked| cuts::of_column(asked.name, spec));
+fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
+    let apart =
+        cuts::ordered(direct.iter().flat_map(|direct| direct.typed.codes.clone()).collect());
+    let cuts = direct.iter().flat_map(|direct| cuts::for_column(direct.name, spec));
     let cuts = cuts.chain(apart.iter().copied().flat_map(cuts::around)).collect();
     Classes::Numbers { cuts: cuts::ordered(cuts), apart }
 }
 
-fn moments(asked: &[Asked<'_>], spec: &QuerySpec, offsets: Vec<(i64, i64)>) -> Classes {
-    let parts = asked.iter().filter_map(|asked| match asked.column {
-        Column::Time { part, .. } => Some((asked, *part)),
+fn time_classes(
+    direct: &[DirectColumn<'_>],
+    spec: &QuerySpec,
+    offsets: Vec<(i64, i64)>,
+) -> Classes {
+    let parts = direct.iter().filter_map(|direct| match direct.column {
+        Column::Time { part, .. } => Some((direct, *part)),
         Column::Number { .. } | Column::Text { .. } => None,
     });
-    if parts.clone().any(|(asked, part)| asked.is_summed || !cuts::grows(part)) {
+    if parts.clone().any(|(direct, part)| direct.is_summed || !cuts::is_monotonic(part)) {
         let finest = parts.map(|(_, part)| unit(part)).min_by_key(|(seconds, _)| *seconds);
         let periods = Periods::Every(finest.map_or(TimeUnit::Second, |(_, unit)| unit));
         return Classes::Moments { offsets, periods };
     }
     let mut from = BTreeSet::new();
-    for (asked, part) in parts {
-        let cuts = cuts::of_column(asked.name, spec).into_iter();
+    for (direct, part) in parts {
+        let cuts = cuts::for_column(direct.name, spec).into_iter();
         from.extend(cuts.map(|cut| cuts::first_second(part, cut)));
     }
     // No time zone is a week from UTC. Cut points further out separate nothing, and could collide with missing-value
     // codes.
-    let first = Classes::YEARS.start - 7 * DAY;
-    let within = from.range(first + 1..Classes::YEARS.end + 7 * DAY).copied();
+    let first = Classes::YEARS.start - 7 * SECONDS_PER_DAY;
+    let within = from.range(first + 1..Classes::YEARS.end + 7 * SECONDS_PER_DAY).copied();
     let periods = Periods::From(std::iter::once(first).chain(within).collect());
     Classes::Moments { offsets, periods }
 }
@@ -137,7 +152,7 @@ fn moments(asked: &[Asked<'_>], spec: &QuerySpec, offsets: Vec<(i64, i64)>) -> C
 /// Returns the longest unit (day, hour, minute or second) within which `part` is constant, with its length in seconds.
 fn unit(part: TimePart) -> (i64, TimeUnit) {
     match part {
-        _ if part.is_of_days() => (DAY, TimeUnit::Day),
+        _ if part.is_date_part() => (SECONDS_PER_DAY, TimeUnit::Day),
         TimePart::Unit(TimeUnit::Hour) | TimePart::Field(TimeField::Hour) => (3600, TimeUnit::Hour),
         TimePart::Unit(TimeUnit::Minute) | TimePart::Field(TimeField::Minute) => {
             (60, TimeUnit::Minute)

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use tributary_job::query::{Column, Filter, Key, QuerySpec, TimeField, TimePart};
-use tributary_value::calendar::{DAY, Moment};
+use tributary_value::calendar::{Moment, SECONDS_PER_DAY};
 
 use crate::source::zone::first_where;
 
@@ -15,20 +15,23 @@ pub(super) const CALENDAR: Range<i64> = -62_135_596_800..253_402_300_800;
 
 /// Returns a column's cut points, unordered. Values from one cut point up to but excluding the next are equivalent for
 /// every condition, key and bound.
-pub(super) fn of_column(name: &str, spec: &QuerySpec) -> Vec<f64> {
+pub(super) fn for_column(name: &str, spec: &QuerySpec) -> Vec<f64> {
     let mut cuts = vec![f64::MIN];
     if let Some((min, max)) = spec.columns.get(name).and_then(Column::bounds) {
         cuts.extend([min, max.next_up()]);
     }
     let filters = spec.tables.iter().filter_map(|table| table.filter.as_ref());
-    spec.filter.iter().chain(filters).for_each(|filter| of_filter(filter, name, &mut cuts));
+    spec.filter
+        .iter()
+        .chain(filters)
+        .for_each(|filter| collect_filter_cuts(filter, name, &mut cuts));
     let bands = spec.tables.iter().filter_map(|table| table.bands.as_ref());
     for key in spec.groups.iter().chain(bands).filter(|key| key.column() == name) {
         match key {
             Key::Values { .. } => {}
             Key::Numbers { values, .. } => cuts.extend(values.iter().copied().flat_map(around)),
             Key::Bands { count, .. } => {
-                let from = |band| first_number(|number| key.of_number(number) >= Some(band));
+                let from = |band| first_number(|number| key.cell_for_number(number) >= Some(band));
                 cuts.extend((1..*count as usize).map(from));
             }
         }
@@ -50,27 +53,27 @@ pub(super) fn ordered(mut cuts: Vec<f64>) -> Vec<f64> {
 }
 
 /// Returns whether `part` is non-decreasing over time.
-pub(super) fn grows(part: TimePart) -> bool {
+pub(super) fn is_monotonic(part: TimePart) -> bool {
     matches!(part, TimePart::Unit(_) | TimePart::Field(TimeField::Year))
 }
 
-/// Returns the first second at which `part`, which must satisfy [`grows`], is at least `number`, or else the end of the
-/// calendar.
+/// Returns the first second at which `part`, which must satisfy [`is_monotonic`], is at least `number`, or else the end
+/// of the calendar.
 pub(super) fn first_second(part: TimePart, number: f64) -> i64 {
-    first_where(CALENDAR, |second| part.of(Moment::of_seconds(second)) as f64 >= number)
+    first_where(CALENDAR, |second| part.extract(Moment::from_seconds(second)) as f64 >= number)
 }
 
 /// Seconds since 1970.
-pub(super) fn seconds(moment: Moment) -> i64 {
-    moment.days * DAY + i64::from(moment.seconds.unwrap_or(0))
+pub(super) fn unix_seconds(moment: Moment) -> i64 {
+    moment.days * SECONDS_PER_DAY + i64::from(moment.seconds.unwrap_or(0))
 }
 
-fn of_filter(filter: &Filter, name: &str, cuts: &mut Vec<f64>) {
+fn collect_filter_cuts(filter: &Filter, name: &str, cuts: &mut Vec<f64>) {
     match filter {
         Filter::All(parts) | Filter::Any(parts) => {
-            parts.iter().for_each(|part| of_filter(part, name, cuts));
+            parts.iter().for_each(|part| collect_filter_cuts(part, name, cuts));
         }
-        Filter::Not(part) => of_filter(part, name, cuts),
+        Filter::Not(part) => collect_filter_cuts(part, name, cuts),
         Filter::Compare { column, is, to } if column == name => {
             let changes = |cut: &f64| is.holds(cut.next_down(), *to) != is.holds(*cut, *to);
             cuts.extend(around(*to).into_iter().filter(changes));
@@ -97,8 +100,8 @@ mod tests {
     #[test]
     fn a_band_begins_where_the_division_says_and_not_at_the_product() {
         let key = Key::Bands { column: "x".into(), width: 0.1, first: 0, count: 9, times: 0.1 };
-        let third = first_number(|number| key.of_number(number) >= Some(3));
-        assert_eq!([third.next_down(), third].map(|x| key.of_number(x)), [Some(2), Some(3)]);
+        let third = first_number(|number| key.cell_for_number(number) >= Some(3));
+        assert_eq!([third.next_down(), third].map(|x| key.cell_for_number(x)), [Some(2), Some(3)]);
         assert!(third > 0.3);
         assert_eq!([true, false].map(|holds| first_number(|_| holds)), [f64::MIN, f64::INFINITY]);
     }
@@ -107,7 +110,7 @@ mod tests {
     fn years_begin_at_their_first_second() {
         let year = |year| first_second(TimePart::Field(TimeField::Year), year);
         assert_eq!((year(-5.0)..year(1e9), year(1901.0)..year(2100.0)), (CALENDAR, Classes::YEARS));
-        let text = |second| Moment::of_seconds(second).to_string();
+        let text = |second| Moment::from_seconds(second).to_string();
         assert_eq!(text(CALENDAR.start), "0001-01-01T00:00:00");
         assert_eq!(text(CALENDAR.end - 1), "9999-12-31T23:59:59");
         assert_eq!(text(first_second(TimePart::Unit(TimeUnit::Month), 0.5)), "1970-02-01T00:00:00");

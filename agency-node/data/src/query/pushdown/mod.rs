@@ -20,77 +20,83 @@ use rand_core::{CryptoRng, RngCore};
 use tributary_job::query::{Grid, QuerySpec};
 
 use self::reader::Reader;
-pub use self::request::{CellType, Classes, Database, FINE, Factor, Periods, Selection, Wanted};
+pub use self::request::{
+    CellType, Classes, Database, FIXED_POINT_SCALE, Factor, Periods, ResultShape, Selection,
+};
 use self::totals::Totals;
-use super::{QuerySums, count};
+use super::{QuerySums, compute_sums};
 use crate::error::DataError;
-use crate::mapping::{Mapped, Mapping};
+use crate::mapping::{MappedTable, Mapping};
 use crate::source::{Row, Table};
 
 /// Maximum number of products that a database sums. It computes each from scratch, so more would be slower than sending
 /// rows.
-const PRODUCTS: usize = 32;
+const MAX_PRODUCTS: usize = 32;
 
 /// A table's contribution to a query, with execution statistics.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Counted {
+pub struct QueryOutcome {
     /// The sums.
     pub sums: QuerySums,
     /// Whether the row and cell counts cover the whole table, because the database skipped no row.
-    pub is_whole: bool,
+    pub covers_all_rows: bool,
     /// Number of groups or rows that the database returned, or `None` if the table was scanned without pushdown.
     pub received: Option<u64>,
 }
 
-/// Like [`count`], for a mapped database table. Each sum is rounded to the grid once, rather than row by row.
+/// Like [`compute_sums`], for a mapped database table. Each sum is rounded to the grid once, rather than row by row.
 ///
 /// # Errors
-/// As [`count`], and those of the database.
-pub fn count_in<R: RngCore + CryptoRng + ?Sized>(
+/// As [`compute_sums`], and those of the database.
+pub fn compute_sums_in_database<R: RngCore + CryptoRng + ?Sized>(
     database: &mut dyn Database,
     mapping: &Mapping,
     spec: &QuerySpec,
     grid: Grid,
     rng: &mut R,
-) -> Result<Counted, DataError> {
+) -> Result<QueryOutcome, DataError> {
     let columns = database.columns();
     let mut reader = Reader::new(&columns, mapping, spec)?;
-    let selection = match database.selects() {
-        true => selection::of(database, Reader::new(&columns, &mapping.unfiltered(), spec)?, spec)?,
-        false => Selection::EVERY,
+    let selection = match database.may_skip_rows() {
+        true => selection::for_query(
+            database,
+            Reader::new(&columns, &mapping.unfiltered(), spec)?,
+            spec,
+        )?,
+        false => Selection::ALL_ROWS,
     };
-    let is_whole = selection == Selection::EVERY;
-    let classes = classes::of(&reader, spec);
-    let mut totals = Totals::new(spec, grid, classes::summed(&reader, &classes))?;
+    let covers_all_rows = selection == Selection::ALL_ROWS;
+    let classes = classes::column_classes(&reader, spec);
+    let mut totals = Totals::new(spec, grid, classes::summed_columns(&reader, &classes))?;
     let person = spec.person.as_ref().map(|person| person.column.as_str());
-    if person.is_some() || totals.products.len() > PRODUCTS {
-        database.begin(&selection, &Wanted::Rows(reader.chosen.clone()))?;
+    if person.is_some() || totals.products.len() > MAX_PRODUCTS {
+        database.begin(&selection, &ResultShape::Rows(reader.selected.clone()))?;
         let names = columns.into_iter().map(|(name, _)| name).collect();
-        let rows = Box::new(Begun { database, names });
-        let mut table = Mapped::new(rows, mapping).of_persons(person);
-        let sums = count(&mut table, spec, grid, rng)?;
+        let rows = Box::new(ResultRows { database, names });
+        let mut table = MappedTable::new(rows, mapping).with_person_column(person);
+        let sums = compute_sums(&mut table, spec, grid, rng)?;
         let received = Some(sums.rows + table.notes().filtered);
-        return Ok(Counted { sums, is_whole, received });
+        return Ok(QueryOutcome { sums, covers_all_rows, received });
     }
     let products = totals.products.clone();
-    database.begin(&selection, &Wanted::Groups { columns: classes, products })?;
-    let (mut group, mut received, width) = (Row::default(), 0, reader.chosen.len());
+    database.begin(&selection, &ResultShape::Groups { columns: classes, products })?;
+    let (mut group, mut received, width) = (Row::default(), 0, reader.selected.len());
     while database.next(&mut group)? {
         received += 1;
         if let Some(read) = reader.read(&group)? {
             totals.add(&read, &group, width)?;
         }
     }
-    Ok(Counted { sums: totals.finish(rng), is_whole, received: Some(received) })
+    Ok(QueryOutcome { sums: totals.finish(rng), covers_all_rows, received: Some(received) })
 }
 
 /// The rows of a running request. Its columns were already selected through the same mapping and query.
-struct Begun<'a> {
+struct ResultRows<'a> {
     database: &'a mut dyn Database,
     names: Vec<String>,
 }
 
-impl Table for Begun<'_> {
+impl Table for ResultRows<'_> {
     fn select(&mut self, _columns: &[String]) -> Result<(), DataError> {
         Ok(())
     }

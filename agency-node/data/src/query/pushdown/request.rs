@@ -7,7 +7,7 @@ use crate::error::DataError;
 use crate::source::Row;
 
 /// The fixed-point scale of database sums: the number of steps between 0 and 1 on the finest grid.
-pub const FINE: i64 = 1 << 48;
+pub const FIXED_POINT_SCALE: i64 = 1 << 48;
 
 /// A database with one open table, which does not change while it is read.
 pub trait Database {
@@ -15,28 +15,28 @@ pub trait Database {
     fn columns(&self) -> Vec<(String, CellType)>;
 
     /// Returns whether the database may skip non-matching rows, which makes its running time depend on how many match.
-    fn selects(&self) -> bool;
+    fn may_skip_rows(&self) -> bool;
 
     /// Returns a column's distinct texts, if they are few, short and available without a table scan.
     ///
     /// # Errors
     /// If the connection is lost.
-    fn values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError>;
+    fn distinct_values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError>;
 
     /// Starts the request. Only one request is made per database.
     ///
     /// # Errors
     /// If the connection is lost.
-    fn begin(&mut self, selection: &Selection, wanted: &Wanted) -> Result<(), DataError>;
+    fn begin(&mut self, selection: &Selection, wanted: &ResultShape) -> Result<(), DataError>;
 
     /// Reads the next row of the result. Returns `false` after the last one.
     ///
     /// # Errors
-    /// If the connection is lost, or [the request was aborted](Database::has_given_up).
+    /// If the connection is lost, or [the request was aborted](Database::is_request_aborted).
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError>;
 
     /// Returns whether the last error affected only the request, so that the table can still be read row by row.
-    fn has_given_up(&self) -> bool;
+    fn is_request_aborted(&self) -> bool;
 }
 
 /// The type of a database column.
@@ -63,7 +63,7 @@ pub enum Selection {
     Any(Vec<Selection>),
     /// The column is NULL.
     Null(usize),
-    /// The column has one of these values, which come from [`Database::values`].
+    /// The column has one of these values, which come from [`Database::distinct_values`].
     Among(usize, Vec<String>),
     /// The column's text parses to a number in this inclusive range. An infinite end is unbounded, and an unbounded
     /// upper end includes NaN.
@@ -74,7 +74,7 @@ pub enum Selection {
 
 /// The shape of the requested result.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Wanted {
+pub enum ResultShape {
     /// These cells of each row, in the table's order.
     Rows(Vec<usize>),
     /// One row per combination of classes, with a representative cell for each class, the row count, and the sum of
@@ -82,8 +82,8 @@ pub enum Wanted {
     Groups {
         /// The columns to group by, with their equivalence classes.
         columns: Vec<(usize, Classes)>,
-        /// Each row adds the product times [`FINE`], rounded to the nearest integer with ties downwards. The
-        /// contribution of a row with a non-finite factor is unspecified.
+        /// Each row adds the product times [`FIXED_POINT_SCALE`], rounded to the nearest integer with ties downwards.
+        /// The contribution of a row with a non-finite factor is unspecified.
         products: Vec<Vec<Factor>>,
     },
 }
@@ -140,11 +140,11 @@ impl Classes {
 
 impl Selection {
     /// Every row.
-    pub const EVERY: Self = Self::All(Vec::new());
+    pub const ALL_ROWS: Self = Self::All(Vec::new());
 }
 
 impl Factor {
     /// Maximum magnitude of a request's bounds. `half` must be at least its inverse, so that no intermediate result
     /// overflows.
-    pub const LARGEST: f64 = 1e100;
+    pub const MAX_BOUND: f64 = 1e100;
 }

@@ -7,26 +7,32 @@ use std::collections::BTreeMap;
 use tributary_job::query::{Column, Comparison, Filter, QuerySpec, Truth};
 
 use super::cuts::{self, CALENDAR};
-use super::reader::{Reader, Typed};
+use super::reader::{Reader, TypedColumn};
 use super::request::{CellType, Database, Selection};
 use crate::error::DataError;
 use crate::query::cells::CellValue;
-use crate::query::condition::{Condition, place};
+use crate::query::condition::{Condition, column_index};
 use crate::source::Row;
 
 /// Maximum total size of all value lists in bytes.
-const LISTS: usize = 1 << 20;
+const MAX_LIST_BYTES: usize = 1 << 20;
 
 /// Returns a selection of all rows that may count in any of the query's tables. `reader` must have no row filter.
-pub(super) fn of(
+pub(super) fn for_query(
     database: &mut dyn Database,
     reader: Reader<'_>,
     spec: &QuerySpec,
 ) -> Result<Selection, DataError> {
-    let mut selector = Selector { database, reader, spec, known: BTreeMap::new(), room: LISTS };
+    let mut selector = Selector {
+        database,
+        reader,
+        spec,
+        cache: BTreeMap::new(),
+        remaining_bytes: MAX_LIST_BYTES,
+    };
     let mut rows = |filter: &Option<Filter>| match filter {
-        Some(filter) => selector.rows(filter, true),
-        None => Ok(Selection::EVERY),
+        Some(filter) => selector.select_rows(filter, true),
+        None => Ok(Selection::ALL_ROWS),
     };
     let asked = rows(&spec.filter)?;
     if spec.tables.iter().any(|table| table.filter.is_none()) {
@@ -41,9 +47,9 @@ struct Selector<'a, 'b> {
     reader: Reader<'b>,
     spec: &'a QuerySpec,
     /// Cached distinct values by query column; `None` if the database does not list them.
-    known: BTreeMap<usize, Option<Values>>,
+    cache: BTreeMap<usize, Option<Values>>,
     /// The remaining byte allowance for value lists.
-    room: usize,
+    remaining_bytes: usize,
 }
 
 /// The distinct values of a database column, including NULL, each with its interpretation by the query.
@@ -51,76 +57,84 @@ type Values = Vec<(Option<String>, CellValue)>;
 
 impl Selector<'_, '_> {
     /// Selects the rows for which `filter` may evaluate to `expected`.
-    fn rows(&mut self, filter: &Filter, yes: bool) -> Result<Selection, DataError> {
+    fn select_rows(&mut self, filter: &Filter, expected: bool) -> Result<Selection, DataError> {
         let name = match filter {
-            Filter::Not(part) => return self.rows(part, !yes),
+            Filter::Not(part) => return self.select_rows(part, !expected),
             Filter::All(parts) | Filter::Any(parts) => {
-                let parts: Result<_, _> = parts.iter().map(|part| self.rows(part, yes)).collect();
-                return parts.map(if matches!(filter, Filter::All(_)) == yes { all } else { any });
+                let parts: Result<_, _> =
+                    parts.iter().map(|part| self.select_rows(part, expected)).collect();
+                return parts.map(if matches!(filter, Filter::All(_)) == expected {
+                    all
+                } else {
+                    any
+                });
             }
             Filter::Compare { column, .. }
             | Filter::In { column, .. }
             | Filter::Missing { column } => column,
         };
-        let at = place(name, self.spec);
+        let at = column_index(name, self.spec);
         let (Some(asked), Some(source)) =
             (self.spec.columns.get(name), self.reader.sources.get(at))
         else {
-            return Ok(Selection::EVERY);
+            return Ok(Selection::ALL_ROWS);
         };
         match (&source.typed, &source.inputs[..]) {
             (Some(typed), _) => {
                 let is_instant = typed.cell_type == CellType::Instant;
-                let margin = if is_instant { self.reader.zone.farthest() } else { 0 };
-                let ranges = Ranges { asked, typed, margin };
+                let margin = if is_instant { self.reader.zone.max_offset() } else { 0 };
+                let ranges = Ranges { query_column: asked, typed, margin };
                 Ok(match filter {
-                    Filter::Compare { is, to, .. } => ranges.compared(*is, *to, yes),
-                    Filter::Missing { .. } if yes => ranges.missing(),
-                    _ => Selection::EVERY,
+                    Filter::Compare { is, to, .. } => ranges.compared(*is, *to, expected),
+                    Filter::Missing { .. } if expected => ranges.missing(),
+                    _ => Selection::ALL_ROWS,
                 })
             }
-            (None, &[column]) => self.listed(filter, yes, at, column),
-            (None, _) => Ok(Selection::EVERY),
+            (None, &[column]) => self.select_by_values(filter, expected, at, column),
+            (None, _) => Ok(Selection::ALL_ROWS),
         }
     }
 
     /// Selects by value list, for a condition on the query column `at` that derives from a single database column.
-    fn listed(
+    fn select_by_values(
         &mut self,
         filter: &Filter,
-        yes: bool,
+        expected: bool,
         at: usize,
         column: usize,
     ) -> Result<Selection, DataError> {
-        if !self.known.contains_key(&at) {
+        if !self.cache.contains_key(&at) {
             let values = self.values(at, column)?;
-            self.known.insert(at, values);
+            self.cache.insert(at, values);
         }
-        let Some(Some(values)) = self.known.get(&at) else { return Ok(Selection::EVERY) };
-        let condition = Condition::of(Some(filter), self.spec);
+        let Some(Some(values)) = self.cache.get(&at) else { return Ok(Selection::ALL_ROWS) };
+        let condition = Condition::from_filter(Some(filter), self.spec);
         let (mut row, mut texts, mut null) = (vec![CellValue::Missing; at], Vec::new(), None);
         for (text, value) in values {
             row.truncate(at);
             row.push(*value);
             match text {
-                _ if condition.holds(&row) != Truth::of(yes) => {}
+                _ if condition.evaluate(&row) != Truth::from_bool(expected) => {}
                 Some(text) => texts.push(text.clone()),
                 None => null = Some(Selection::Null(column)),
             }
         }
         let bytes = texts.iter().map(|text| text.len() + 1).sum();
-        let Some(room) = self.room.checked_sub(bytes) else { return Ok(Selection::EVERY) };
-        self.room = room;
+        let Some(room) = self.remaining_bytes.checked_sub(bytes) else {
+            return Ok(Selection::ALL_ROWS);
+        };
+        self.remaining_bytes = room;
         let among = (!texts.is_empty()).then_some(Selection::Among(column, texts));
         Ok(any(among.into_iter().chain(null).collect()))
     }
 
     fn values(&mut self, at: usize, column: usize) -> Result<Option<Values>, DataError> {
-        let Some(texts) = self.database.values(column)? else { return Ok(None) };
+        let Some(texts) = self.database.distinct_values(column)? else { return Ok(None) };
         let (mut row, mut values) = (Row::default(), Vec::new());
         for text in texts.into_iter().map(Some).chain([None]) {
-            row.start(1, self.reader.chosen.len());
-            for (place, _) in self.reader.chosen.iter().enumerate().filter(|(_, of)| **of == column)
+            row.start(1, self.reader.selected.len());
+            for (place, _) in
+                self.reader.selected.iter().enumerate().filter(|(_, of)| **of == column)
             {
                 row.set_text(place, text.as_deref().unwrap_or_default().as_bytes());
             }
@@ -134,16 +148,16 @@ impl Selector<'_, '_> {
 
 /// A column that the database and the query order identically.
 struct Ranges<'a> {
-    asked: &'a Column,
-    typed: &'a Typed,
+    query_column: &'a Column,
+    typed: &'a TypedColumn,
     /// Maximum difference in seconds between a stored timestamp and its local time.
     margin: i64,
 }
 
 impl Ranges<'_> {
-    fn compared(&self, is: Comparison, to: f64, yes: bool) -> Selection {
+    fn compared(&self, is: Comparison, to: f64, expected: bool) -> Selection {
         let (below, above) = (to.next_down(), to.next_up());
-        let range = |number: f64, range| (is.holds(number, to) == yes).then_some(range);
+        let range = |number: f64, range| (is.holds(number, to) == expected).then_some(range);
         let lower = range(below, (f64::NEG_INFINITY, below));
         let upper = range(above, (above, f64::INFINITY));
         let ranges = match range(to, (to, to)) {
@@ -154,8 +168,8 @@ impl Ranges<'_> {
     }
 
     fn between(&self, low: f64, high: f64) -> Selection {
-        match self.asked {
-            Column::Time { part, .. } if cuts::grows(*part) => {
+        match self.query_column {
+            Column::Time { part, .. } if cuts::is_monotonic(*part) => {
                 let from = cuts::first_second(*part, low);
                 let before = cuts::first_second(*part, high.next_up());
                 let from = Some(from - self.margin).filter(|from| *from > CALENDAR.start);
@@ -163,16 +177,16 @@ impl Ranges<'_> {
                 Selection::Moments(self.typed.column, from, before)
             }
             Column::Number { .. } => Selection::Numbers(self.typed.column, low, high),
-            Column::Time { .. } | Column::Text { .. } => Selection::EVERY,
+            Column::Time { .. } | Column::Text { .. } => Selection::ALL_ROWS,
         }
     }
 
     fn missing(&self) -> Selection {
-        let Typed { column, cell_type, codes } = self.typed;
+        let TypedColumn { column, cell_type, codes } = self.typed;
         let mut parts = vec![Selection::Null(*column)];
-        if matches!(self.asked, Column::Time { .. }) {
+        if matches!(self.query_column, Column::Time { .. }) {
             if !codes.is_empty() {
-                return Selection::EVERY;
+                return Selection::ALL_ROWS;
             }
             parts.push(Selection::Moments(*column, None, Some(CALENDAR.start + self.margin)));
             parts.push(Selection::Moments(*column, Some(CALENDAR.end - self.margin), None));
@@ -187,10 +201,10 @@ impl Ranges<'_> {
 }
 
 fn all(mut parts: Vec<Selection>) -> Selection {
-    parts.retain(|part| *part != Selection::EVERY);
+    parts.retain(|part| *part != Selection::ALL_ROWS);
     Selection::All(parts)
 }
 
 fn any(parts: Vec<Selection>) -> Selection {
-    if parts.contains(&Selection::EVERY) { Selection::EVERY } else { Selection::Any(parts) }
+    if parts.contains(&Selection::ALL_ROWS) { Selection::ALL_ROWS } else { Selection::Any(parts) }
 }

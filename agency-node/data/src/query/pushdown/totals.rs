@@ -1,8 +1,8 @@
 //! Combines the groups that a database returns into a query's sums.
 //!
-//! Each row's value is rounded by itself to a multiple of 1 / [`FINE`], by the database or here, and these are summed
-//! exactly. A database has no secret randomness to round rows to the release's grid with, so each sum is rounded once:
-//! `floor(sum + u)` in steps of the grid, with u uniform in [0, 1) and drawn anew for each sum.
+//! Each row's value is rounded by itself to a multiple of 1 / [`FIXED_POINT_SCALE`], by the database or here, and these
+//! are summed exactly. A database has no secret randomness to round rows to the release's grid with, so each sum is
+//! rounded once: `floor(sum + u)` in steps of the grid, with u uniform in [0, 1) and drawn anew for each sum.
 //!
 //! **A row changes the result by no more than if it were rounded by itself.** For every u and whatever the others add,
 //! `floor(others + value + u) - floor(others + u)` is one of the two whole numbers around the value, as [`Grid::round`]
@@ -13,14 +13,14 @@
 use rand_core::RngCore;
 use tributary_job::query::{Column, Grid, Layout, Measure, QuerySpec};
 
-use super::reader::Read;
-use super::request::{FINE, Factor};
+use super::reader::DecodedRow;
+use super::request::{FIXED_POINT_SCALE, Factor};
 use crate::error::DataError;
 use crate::query::cells::CellValue;
-use crate::query::condition::{place, seen};
+use crate::query::condition::{column_index, value_at};
 use crate::query::sums::Sums;
-use crate::query::{QuerySums, is_bounded};
-use crate::report::NOTABLE;
+use crate::query::{QuerySums, is_clamped};
+use crate::report::NOTABLE_FRACTION;
 use crate::source::Row;
 
 /// The sums so far.
@@ -31,11 +31,11 @@ pub(super) struct Totals<'a> {
     grid: Grid,
     layout: Layout,
     /// Used only to locate a row's result cells; nothing is added to it.
-    places: Sums<'a>,
+    locator: Sums<'a>,
     /// The terms that a row adds to each table.
     tables: Vec<Vec<Term>>,
-    /// The exact sums, in units of 1 / [`FINE`].
-    fine: Vec<i128>,
+    /// The exact sums, in units of 1 / [`FIXED_POINT_SCALE`].
+    exact_sums: Vec<i128>,
     rows: u64,
     bad_numbers: u64,
     /// For each column, the count of numbers so far and the count of those out of bounds.
@@ -59,26 +59,42 @@ impl<'a> Totals<'a> {
         summed: Vec<Option<usize>>,
     ) -> Result<Self, DataError> {
         let nothing = || DataError::Malformed("the query has nothing to sum".to_owned());
-        let (layout, places) = spec.layout().zip(Sums::of(spec, grid)).ok_or_else(nothing)?;
+        let (layout, locator) = spec.layout().zip(Sums::new(spec, grid)).ok_or_else(nothing)?;
         let mut products = Vec::new();
-        let mut term = |measure| Term::of(measure, spec, &summed, &mut products);
+        let mut term = |measure| Term::from_measure(measure, spec, &summed, &mut products);
         let tables = spec.tables.iter().map(|table| table.measures().map(&mut term).collect());
         let (tables, fine) = (tables.collect(), vec![0; layout.len()]);
         let (rows, bad_numbers, numbers) = (0, 0, vec![(0, 0); spec.columns.len()]);
-        Ok(Self { products, spec, grid, layout, places, tables, fine, rows, bad_numbers, numbers })
+        Ok(Self {
+            products,
+            spec,
+            grid,
+            layout,
+            locator,
+            tables,
+            exact_sums: fine,
+            rows,
+            bad_numbers,
+            numbers,
+        })
     }
 
     /// Adds a group. Its row count is in cell `at`, followed by the database's sums. A non-matching group adds zeros
     /// and takes the same time.
-    pub(super) fn add(&mut self, read: &Read<'_>, group: &Row, at: usize) -> Result<(), DataError> {
-        let whole = |at: usize| std::str::from_utf8(group.whole_text(at)).ok()?.parse().ok();
+    pub(super) fn add(
+        &mut self,
+        read: &DecodedRow<'_>,
+        group: &Row,
+        at: usize,
+    ) -> Result<(), DataError> {
+        let whole = |at: usize| std::str::from_utf8(group.untrimmed_text(at)).ok()?.parse().ok();
         let numbers: Option<Vec<i128>> = (at..=at + self.products.len()).map(whole).collect();
         let numbers = numbers.as_deref().and_then(<[i128]>::split_first);
         let numbers = numbers.and_then(|(rows, sums)| Some((u64::try_from(*rows).ok()?, sums)));
         let (rows, sums) = numbers
             .ok_or_else(|| DataError::Database("the database's sums are not numbers".into()))?;
-        let Self { layout, places, tables, fine, .. } = self;
-        places.show(read.cells, |matching| {
+        let Self { layout, locator, tables, exact_sums: fine, .. } = self;
+        locator.for_each_match(read.cells, |matching| {
             let table = layout.tables.get(matching.table).zip(tables.get(matching.table));
             let Some((place, terms)) = table else { return };
             let (group, band) = (matching.cell / place.bands, matching.cell % place.bands);
@@ -104,25 +120,35 @@ impl<'a> Totals<'a> {
     pub(super) fn finish<R: RngCore + ?Sized>(self, rng: &mut R) -> QuerySums {
         let share = |(name, (all, beyond)): (&String, &(u64, u64))| {
             let share = *beyond as f64 / (*all).max(1) as f64;
-            let is_notable = share >= NOTABLE && is_bounded(self.spec, name);
+            let is_notable = share >= NOTABLE_FRACTION && is_clamped(self.spec, name);
             is_notable.then(|| (name.clone(), (100.0 * share).round() as u64))
         };
         let beyond = self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
-        let sums = self.fine.iter().map(|sum| rounded(*sum, self.grid, rng.next_u64())).collect();
-        QuerySums { sums, rows: self.rows, unread: 0, bad_numbers: self.bad_numbers, beyond }
+        let sums = self
+            .exact_sums
+            .iter()
+            .map(|sum| round_to_grid(*sum, self.grid, rng.next_u64()))
+            .collect();
+        QuerySums {
+            sums,
+            rows: self.rows,
+            skipped_rows: 0,
+            bad_numbers: self.bad_numbers,
+            clamped_columns: beyond,
+        }
     }
 }
 
 impl Term {
     /// Builds the term for a measure, and registers its product in `products` if the database sums it.
-    fn of(
+    fn from_measure(
         measure: Measure<'_>,
         spec: &QuerySpec,
         summed: &[Option<usize>],
         products: &mut Vec<Vec<Factor>>,
     ) -> Self {
         let count = |columns: &[String], missing| Self::Count {
-            columns: columns.iter().map(|name| place(name, spec)).collect(),
+            columns: columns.iter().map(|name| column_index(name, spec)).collect(),
             missing,
         };
         let (columns, powers) = match measure {
@@ -134,13 +160,13 @@ impl Term {
         let factor = |(name, power): (&String, u8)| {
             let (min, max) = spec.columns.get(name).and_then(Column::bounds).unwrap_or((-1.0, 1.0));
             let (middle, half) = (f64::midpoint(min, max), (max - min) / 2.0);
-            Factor { column: place(name, spec), middle, half, power }
+            Factor { column: column_index(name, spec), middle, half, power }
         };
         let factors: Vec<Factor> = columns.iter().zip(powers).map(factor).collect();
-        let there =
+        let in_database =
             |factor: &Factor| Some(Factor { column: (*summed.get(factor.column)?)?, ..*factor });
         let product: Option<Vec<Factor>> =
-            factors.iter().filter(|factor| factor.power > 0).map(there).collect();
+            factors.iter().filter(|factor| factor.power > 0).map(in_database).collect();
         let sum = product.filter(|product| !product.is_empty()).map(|product| {
             products.iter().position(|known| *known == product).unwrap_or_else(|| {
                 products.push(product);
@@ -152,15 +178,17 @@ impl Term {
 
     /// Returns the total contribution of a group of `rows` rows that `cells` represents.
     fn sum(&self, cells: &[CellValue], rows: u64, sums: &[i128]) -> i128 {
-        let most = i128::from(rows) * i128::from(FINE);
+        let max_sum = i128::from(rows) * i128::from(FIXED_POINT_SCALE);
         let (factors, sum) = match self {
             Self::Count { columns, missing } => {
-                let any = columns.iter().any(|column| seen(cells, *column) == CellValue::Missing);
-                return most * i128::from(any == *missing);
+                let any =
+                    columns.iter().any(|column| value_at(cells, *column) == CellValue::Missing);
+                return max_sum * i128::from(any == *missing);
             }
             Self::Product(factors, sum) => (factors, sum),
         };
-        let value = |Factor { column, middle, half, power }: &Factor| match seen(cells, *column) {
+        let value = |Factor { column, middle, half, power }: &Factor| match value_at(cells, *column)
+        {
             CellValue::Number(number) => {
                 ((number - middle) / half).clamp(-1.0, 1.0).powi(i32::from(*power))
             }
@@ -169,16 +197,16 @@ impl Term {
         let value: f64 = factors.iter().map(value).product();
         match sum.and_then(|at| sums.get(at)) {
             _ if value.is_nan() => 0,
-            Some(sum) => (*sum).clamp(-most, most),
-            None => i128::from(rows) * (value * FINE as f64 - 0.5).ceil() as i128,
+            Some(sum) => (*sum).clamp(-max_sum, max_sum),
+            None => i128::from(rows) * (value * FIXED_POINT_SCALE as f64 - 0.5).ceil() as i128,
         }
     }
 }
 
 /// Rounds a fixed-point sum stochastically to grid steps.
-fn rounded(fine: i128, grid: Grid, random: u64) -> i64 {
+fn round_to_grid(fine: i128, grid: Grid, random: u64) -> i64 {
     // The step is a power of two, so the remainder is uniform.
-    let step = i128::from((FINE / grid.steps().max(1)).max(1));
+    let step = i128::from((FIXED_POINT_SCALE / grid.steps().max(1)).max(1));
     let steps = fine.saturating_add(i128::from(random) % step).div_euclid(step);
     steps.clamp(i64::MIN.into(), i64::MAX.into()) as i64
 }
@@ -193,13 +221,13 @@ mod tests {
         #[test]
         fn a_row_more_adds_one_of_the_two_steps_around_its_value(
             others in -(1_i128 << 62)..1 << 62,
-            value in prop_oneof![-FINE..=FINE, Just(FINE), Just(-FINE), Just(0)],
+            value in prop_oneof![-FIXED_POINT_SCALE..=FIXED_POINT_SCALE, Just(FIXED_POINT_SCALE), Just(-FIXED_POINT_SCALE), Just(0)],
             coarser in 0..=48_u32,
             random: u64,
         ) {
             let grid = Grid::finest(1 << (14 + coarser));
-            let exact = value as f64 / FINE as f64 * grid.steps() as f64;
-            let added = rounded(others + i128::from(value), grid, random) - rounded(others, grid, random);
+            let exact = value as f64 / FIXED_POINT_SCALE as f64 * grid.steps() as f64;
+            let added = round_to_grid(others + i128::from(value), grid, random) - round_to_grid(others, grid, random);
             prop_assert!([exact.floor(), exact.ceil()].contains(&(added as f64)));
         }
     }
@@ -209,7 +237,10 @@ mod tests {
         // One step of this grid is eight steps of the finest grid.
         let grid = Grid::finest(1 << 17);
         for fine in -20..20 {
-            assert_eq!((0..8).map(|random| rounded(fine, grid, random)).sum::<i64>(), fine as i64);
+            assert_eq!(
+                (0..8).map(|random| round_to_grid(fine, grid, random)).sum::<i64>(),
+                fine as i64
+            );
         }
     }
 }

@@ -23,11 +23,11 @@ pub(super) struct ByCode<T> {
 }
 
 /// A condition over batches. Each maximal subexpression that reads a single column is cached by code.
-pub(super) enum Test {
-    All(Vec<Test>),
-    Any(Vec<Test>),
-    Not(Box<Test>),
-    OfOne(Condition, ByCode<Truth>),
+pub(super) enum BatchCondition {
+    All(Vec<BatchCondition>),
+    Any(Vec<BatchCondition>),
+    Not(Box<BatchCondition>),
+    SingleColumn(Condition, ByCode<Truth>),
 }
 
 impl<T: Copy> ByCode<T> {
@@ -38,80 +38,89 @@ impl<T: Copy> ByCode<T> {
     /// Evaluates each new dictionary entry, in a row whose other cells are missing, and returns the result for each
     /// row. Must be called once for every batch.
     #[inline(never)]
-    pub(super) fn update(&mut self, columns: &Columns<'_>, of: impl Fn(&[CellValue]) -> T) -> &[T] {
+    pub(super) fn update(
+        &mut self,
+        columns: &Columns<'_>,
+        evaluate: impl Fn(&[CellValue]) -> T,
+    ) -> &[T] {
         let Columns { batch, values } = columns;
         let mut row = vec![CellValue::Missing; values.len()];
-        let none = of(&row);
+        let default = evaluate(&row);
         self.rows.clear();
         if let Some((column, values)) = batch.columns.get(self.column).zip(values.get(self.column))
         {
-            self.results.truncate(column.known);
-            self.results.extend(values.get(column.known..).unwrap_or_default().iter().map(
+            self.results.truncate(column.known_codes);
+            self.results.extend(values.get(column.known_codes..).unwrap_or_default().iter().map(
                 |value| {
                     row.get_mut(self.column).into_iter().for_each(|cell| *cell = *value);
-                    of(&row)
+                    evaluate(&row)
                 },
             ));
-            self.rows.extend(column.each(&self.results, none));
+            self.rows.extend(column.lookup_rows(&self.results, default));
         }
         // A column that the query does not list is missing.
-        self.rows.resize(batch.rows, none);
+        self.rows.resize(batch.rows, default);
         &self.rows
     }
 }
 
-impl Test {
-    pub(super) fn of(condition: &Condition) -> Self {
+impl BatchCondition {
+    pub(super) fn from_condition(condition: &Condition) -> Self {
         let mut columns = Vec::new();
-        columns_of(condition, &mut columns);
+        collect_columns(condition, &mut columns);
         columns.dedup();
         match condition {
             Condition::All(parts) if columns.len() != 1 => {
-                Self::All(parts.iter().map(Self::of).collect())
+                Self::All(parts.iter().map(Self::from_condition).collect())
             }
             Condition::Any(parts) if columns.len() != 1 => {
-                Self::Any(parts.iter().map(Self::of).collect())
+                Self::Any(parts.iter().map(Self::from_condition).collect())
             }
-            Condition::Not(part) if columns.len() != 1 => Self::Not(Box::new(Self::of(part))),
-            _ => Self::OfOne(condition.clone(), ByCode::new(columns.pop().unwrap_or(UNLISTED))),
+            Condition::Not(part) if columns.len() != 1 => {
+                Self::Not(Box::new(Self::from_condition(part)))
+            }
+            _ => Self::SingleColumn(
+                condition.clone(),
+                ByCode::new(columns.pop().unwrap_or(UNLISTED)),
+            ),
         }
     }
 
     /// Evaluates the condition for each row, without short-circuiting.
-    pub(super) fn holds(&mut self, columns: &Columns<'_>) -> Vec<Truth> {
+    pub(super) fn evaluate(&mut self, columns: &Columns<'_>) -> Vec<Truth> {
         match self {
-            Self::All(parts) => joined(parts, columns, Truth::Yes, Ord::min),
-            Self::Any(parts) => joined(parts, columns, Truth::No, Ord::max),
-            Self::Not(part) => part.holds(columns).into_iter().map(|truth| !truth).collect(),
-            Self::OfOne(condition, truths) => {
-                truths.update(columns, |row| condition.holds(row)).to_vec()
+            Self::All(parts) => combine(parts, columns, Truth::Yes, Ord::min),
+            Self::Any(parts) => combine(parts, columns, Truth::No, Ord::max),
+            Self::Not(part) => part.evaluate(columns).into_iter().map(|truth| !truth).collect(),
+            Self::SingleColumn(condition, truths) => {
+                truths.update(columns, |row| condition.evaluate(row)).to_vec()
             }
         }
     }
 }
 
 /// Combines the results of `parts` with `join`, starting from `default`.
-fn joined(
-    parts: &mut [Test],
+fn combine(
+    parts: &mut [BatchCondition],
     columns: &Columns<'_>,
-    none: Truth,
+    default: Truth,
     join: impl Fn(Truth, Truth) -> Truth,
 ) -> Vec<Truth> {
-    let mut truths = vec![none; columns.batch.rows];
+    let mut truths = vec![default; columns.batch.rows];
     for part in parts {
-        let others = part.holds(columns);
+        let others = part.evaluate(columns);
         truths.iter_mut().zip(&others).for_each(|(truth, other)| *truth = join(*truth, *other));
     }
     truths
 }
 
 /// Collects the columns that a condition reads.
-fn columns_of(condition: &Condition, columns: &mut Vec<usize>) {
+fn collect_columns(condition: &Condition, columns: &mut Vec<usize>) {
     match condition {
         Condition::All(parts) | Condition::Any(parts) => {
-            parts.iter().for_each(|part| columns_of(part, columns));
+            parts.iter().for_each(|part| collect_columns(part, columns));
         }
-        Condition::Not(part) => columns_of(part, columns),
+        Condition::Not(part) => collect_columns(part, columns),
         Condition::Compare(column, ..) | Condition::In(column, _) | Condition::Missing(column) => {
             columns.push(*column);
         }

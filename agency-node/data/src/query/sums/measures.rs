@@ -7,9 +7,9 @@ use rand_core::CryptoRng;
 use tributary_job::query::Grid;
 
 use super::by_code::{ByCode, Columns};
-use super::{Add, Factor};
+use super::{Factor, Term};
 use crate::query::cells::CellValue;
-use crate::query::condition::seen;
+use crate::query::condition::value_at;
 
 /// The measures of all tables of a query.
 #[derive(Default)]
@@ -31,12 +31,12 @@ pub(super) struct Measures {
 
 impl Measures {
     /// Registers the columns and factors that a measure reads.
-    pub(super) fn list(&mut self, add: &Add) {
-        match add {
-            Add::Count { columns, .. } => {
+    pub(super) fn register(&mut self, term: &Term) {
+        match term {
+            Term::Count { columns, .. } => {
                 self.missing.extend(columns.iter().map(|column| (*column, ByCode::new(*column))));
             }
-            Add::Product(factors) => {
+            Term::Product(factors) => {
                 self.roundings += 1;
                 for factor in factors {
                     let kept = (*factor, ByCode::new(factor.column));
@@ -47,7 +47,7 @@ impl Measures {
     }
 
     /// Draws the randomness for a batch, in the same order as row-by-row execution.
-    pub(super) fn draw(&mut self, rows: usize, rng: &mut dyn CryptoRng) {
+    pub(super) fn draw_randomness(&mut self, rows: usize, rng: &mut dyn CryptoRng) {
         self.random.resize(rows * self.roundings * size_of::<u32>(), 0);
         rng.fill_bytes(&mut self.random);
         self.used = 0;
@@ -56,19 +56,19 @@ impl Measures {
     /// Evaluates the batch's new dictionary entries.
     pub(super) fn update(&mut self, columns: &Columns<'_>) {
         for (column, missing) in &mut self.missing {
-            missing.update(columns, |row| seen(row, *column) == CellValue::Missing);
+            missing.update(columns, |row| value_at(row, *column) == CellValue::Missing);
         }
         for (factor, values) in self.factors.values_mut() {
             values.update(columns, |row| factor.value(row));
         }
     }
 
-    /// Writes each row's [`Add::value`] times the weight where `holds` is true, and 0 elsewhere. Must be called for all
-    /// measures in order.
+    /// Writes each row's [`Term::value`] times the weight where `holds` is true, and 0 elsewhere. Must be called for
+    /// all measures in order.
     #[inline(never)]
-    pub(super) fn steps(
+    pub(super) fn compute_steps(
         &mut self,
-        add: &Add,
+        term: &Term,
         (holds, weight): (&[bool], i64),
         grid: Grid,
         steps: &mut Vec<i64>,
@@ -82,8 +82,8 @@ impl Measures {
         // Compiled for each instruction set, because newer ones have rounding instructions and wider vectors.
         Arch::new().dispatch(
             #[inline(always)]
-            || match add {
-                Add::Count { columns, missing: wanted } => {
+            || match term {
+                Term::Count { columns, missing: wanted } => {
                     any_missing.clear();
                     any_missing.resize(rows, false);
                     for missing in columns.iter().filter_map(|column| missing.get(column)) {
@@ -96,7 +96,7 @@ impl Measures {
                         *steps = one & mask(holds & (*any == wanted));
                     }
                 }
-                Add::Product(read) => {
+                Term::Product(read) => {
                     products.clear();
                     products.resize(rows, 1.0);
                     for (_, values) in
@@ -115,7 +115,7 @@ impl Measures {
                     }
                     *used += 1;
                     for (((steps, holds), product), drawn) in each.zip(&*products).zip(&*drawn) {
-                        *steps = (rounded(*product, fine, *drawn) * weight) & mask(*holds);
+                        *steps = (round_to_grid(*product, fine, *drawn) * weight) & mask(*holds);
                     }
                 }
             },
@@ -125,7 +125,7 @@ impl Measures {
 
 /// [`Grid::round`] without the float-to-integer cast, which does not vectorise.
 #[inline(always)]
-fn rounded(value: f64, steps: f64, random: u32) -> i64 {
+fn round_to_grid(value: f64, steps: f64, random: u32) -> i64 {
     /// Adding this constant moves an integer of up to 51 bits into the low bits of the mantissa.
     const SHIFT: f64 = (3_u64 << 51) as f64;
     let uniform = f64::from(random) / 4_294_967_296.0;
@@ -142,9 +142,9 @@ mod tests {
 
     use super::*;
 
-    struct Drawn(u32);
+    struct FixedRng(u32);
 
-    impl rand_core::RngCore for Drawn {
+    impl rand_core::RngCore for FixedRng {
         fn next_u32(&mut self) -> u32 {
             self.0
         }
@@ -167,8 +167,8 @@ mod tests {
             let ends = [0.0, 1e-300, 1.0_f64.next_down(), 1.0, f64::INFINITY, f64::NAN];
             for value in ends.into_iter().chain([within, f64::from_bits(bits)]).flat_map(|x| [x, -x]) {
                 for random in [0, random, u32::MAX] {
-                    let expected = grid.round(value, &mut Drawn(random));
-                    prop_assert_eq!(rounded(value, grid.steps() as f64, random), expected);
+                    let expected = grid.round(value, &mut FixedRng(random));
+                    prop_assert_eq!(round_to_grid(value, grid.steps() as f64, random), expected);
                 }
             }
         }

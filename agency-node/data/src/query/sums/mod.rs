@@ -10,27 +10,27 @@ use rand_core::CryptoRng;
 use tributary_job::query::{Column, Grid, Key, Measure, QuerySpec, TableLayout, Tally, Truth};
 
 pub(super) use self::by_code::Columns;
-pub(super) use self::vectors::{Placed, Vectors};
+pub(super) use self::vectors::{BatchAccumulator, BatchMatches};
 use super::cells::CellValue;
-use super::condition::{Condition, UNLISTED, place, seen};
+use super::condition::{Condition, UNLISTED, column_index, value_at};
 
 /// The accumulator of a query's sums.
 pub(super) struct Sums<'a> {
-    rows: Rows<'a>,
+    matcher: RowMatcher<'a>,
     grid: Grid,
     sums: Vec<i64>,
 }
 
 /// Filters rows and assigns them to result cells.
-struct Rows<'a> {
+struct RowMatcher<'a> {
     filter: Condition,
-    groups: Vec<Division<'a>>,
+    groups: Vec<GroupingKey<'a>>,
     tables: Vec<Table<'a>>,
 }
 
 /// The result of matching a row against one table of sums.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Matching {
+pub(super) struct RowMatch {
     /// The index of the table.
     pub(super) table: usize,
     /// The row's result cell in that table.
@@ -42,7 +42,7 @@ pub(super) struct Matching {
 }
 
 /// A grouping key, which assigns rows to result cells.
-struct Division<'a> {
+struct GroupingKey<'a> {
     column: usize,
     key: &'a Key,
     cells: usize,
@@ -51,18 +51,18 @@ struct Division<'a> {
 /// One table of sums.
 struct Table<'a> {
     filter: Condition,
-    bands: Option<Division<'a>>,
+    bands: Option<GroupingKey<'a>>,
     persons: bool,
     /// The weight of each counted row or person.
     weight: i64,
-    place: TableLayout,
+    layout: TableLayout,
     /// Number of sums per group.
     width: usize,
-    adds: Vec<Add>,
+    terms: Vec<Term>,
 }
 
 /// A row's contribution to one sum.
-enum Add {
+enum Term {
     /// 1 if whether any of these columns is missing equals `missing`, and otherwise 0.
     Count { columns: Vec<usize>, missing: bool },
     /// The product of these factors, or 0 if any is missing.
@@ -80,46 +80,49 @@ struct Factor {
 
 impl<'a> Sums<'a> {
     /// Creates zeroed sums, or returns `None` if the query has nothing to sum.
-    pub(super) fn of(spec: &'a QuerySpec, grid: Grid) -> Option<Self> {
+    pub(super) fn new(spec: &'a QuerySpec, grid: Grid) -> Option<Self> {
         let layout = spec.layout()?;
         let tables = spec.tables.iter().zip(&layout.tables);
-        let rows = Rows {
-            filter: Condition::of(spec.filter.as_ref(), spec),
-            groups: spec.groups.iter().map(|key| Division::of(key, spec)).collect(),
-            tables: tables.map(|(of, place)| Table::of(of, *place, layout.width, spec)).collect(),
+        let rows = RowMatcher {
+            filter: Condition::from_filter(spec.filter.as_ref(), spec),
+            groups: spec.groups.iter().map(|key| GroupingKey::new(key, spec)).collect(),
+            tables: tables
+                .map(|(tally, place)| Table::new(tally, *place, layout.width, spec))
+                .collect(),
         };
-        Some(Self { rows, grid, sums: vec![0; layout.len()] })
+        Some(Self { matcher: rows, grid, sums: vec![0; layout.len()] })
     }
 
     /// Adds a row to each table whose conditions hold.
     pub(super) fn add(&mut self, row: &[CellValue], rng: &mut dyn CryptoRng) {
-        for (table, Matching { cell, holds, .. }) in self.rows.matching(row) {
+        for (table, RowMatch { cell, holds, .. }) in self.matcher.matching(row) {
             table.add(cell, row, holds, self.grid, rng, &mut self.sums);
         }
     }
 
     /// Calls `visit` with the row's match result for each table, without changing the sums.
-    pub(super) fn show(&self, row: &[CellValue], see: impl FnMut(Matching)) {
-        self.rows.matching(row).map(|(_, matching)| matching).for_each(see);
+    pub(super) fn for_each_match(&self, row: &[CellValue], visit: impl FnMut(RowMatch)) {
+        self.matcher.matching(row).map(|(_, matching)| matching).for_each(visit);
     }
 
-    /// Adds a row to a cell of one table if `counts` is true. Only the table's [summed columns](Self::summed) are read.
-    pub(super) fn put(
+    /// Adds a row to a cell of one table if `counts` is true. Only the table's [summed columns](Self::summed_columns)
+    /// are read.
+    pub(super) fn add_to_cell(
         &mut self,
         (table, cell): (usize, usize),
         row: &[CellValue],
         counts: bool,
         rng: &mut dyn CryptoRng,
     ) {
-        if let Some(table) = self.rows.tables.get(table) {
+        if let Some(table) = self.matcher.tables.get(table) {
             table.add(cell, row, counts, self.grid, rng, &mut self.sums);
         }
     }
 
     /// The columns that each table sums.
-    pub(super) fn summed(&self) -> impl Iterator<Item = Vec<usize>> {
-        self.rows.tables.iter().map(|table| {
-            let columns: BTreeSet<usize> = table.adds.iter().flat_map(Add::columns).collect();
+    pub(super) fn summed_columns(&self) -> impl Iterator<Item = Vec<usize>> {
+        self.matcher.tables.iter().map(|table| {
+            let columns: BTreeSet<usize> = table.terms.iter().flat_map(Term::columns).collect();
             columns.into_iter().filter(|column| *column != UNLISTED).collect()
         })
     }
@@ -130,31 +133,31 @@ impl<'a> Sums<'a> {
     }
 }
 
-impl<'a> Rows<'a> {
+impl<'a> RowMatcher<'a> {
     /// Matches a row against each table.
-    fn matching(&self, row: &[CellValue]) -> impl Iterator<Item = (&Table<'a>, Matching)> {
-        let asked = self.filter.holds(row);
+    fn matching(&self, row: &[CellValue]) -> impl Iterator<Item = (&Table<'a>, RowMatch)> {
+        let selected = self.filter.evaluate(row);
         let group = self.groups.iter().fold(0, |group, key| group * key.cells + key.cell(row));
         self.tables.iter().enumerate().map(move |(number, table)| {
-            let holds = asked.min(table.filter.holds(row)) == Truth::Yes;
+            let holds = selected.min(table.filter.evaluate(row)) == Truth::Yes;
             let band = table.bands.as_ref().map_or(0, |key| key.cell(row));
-            let cell = group * table.place.bands + band;
-            (table, Matching { table: number, cell, once: table.persons, holds })
+            let cell = group * table.layout.bands + band;
+            (table, RowMatch { table: number, cell, once: table.persons, holds })
         })
     }
 }
 
-impl<'a> Division<'a> {
-    fn of(key: &'a Key, spec: &QuerySpec) -> Self {
-        Self { column: place(key.column(), spec), key, cells: key.cells(&spec.columns) }
+impl<'a> GroupingKey<'a> {
+    fn new(key: &'a Key, spec: &QuerySpec) -> Self {
+        Self { column: column_index(key.column(), spec), key, cells: key.cells(&spec.columns) }
     }
 
     fn cell(&self, row: &[CellValue]) -> usize {
         let missing = self.cells.saturating_sub(1);
         let others = missing.saturating_sub(1);
-        match seen(row, self.column) {
+        match value_at(row, self.column) {
             CellValue::Missing => missing,
-            CellValue::Number(number) => self.key.of_number(number).unwrap_or(others),
+            CellValue::Number(number) => self.key.cell_for_number(number).unwrap_or(others),
             CellValue::Listed(value) => value,
             CellValue::Other => others,
         }
@@ -162,15 +165,15 @@ impl<'a> Division<'a> {
 }
 
 impl<'a> Table<'a> {
-    fn of(tally: &'a Tally, place: TableLayout, width: usize, spec: &QuerySpec) -> Self {
+    fn new(tally: &'a Tally, place: TableLayout, width: usize, spec: &QuerySpec) -> Self {
         Self {
-            filter: Condition::of(tally.filter.as_ref(), spec),
-            bands: tally.bands.as_ref().map(|key| Division::of(key, spec)),
+            filter: Condition::from_filter(tally.filter.as_ref(), spec),
+            bands: tally.bands.as_ref().map(|key| GroupingKey::new(key, spec)),
             persons: tally.persons,
             weight: i64::from(tally.weight.max(1)),
-            place,
+            layout: place,
             width,
-            adds: tally.measures().map(|measure| Add::of(measure, spec)).collect(),
+            terms: tally.measures().map(|measure| Term::from_measure(measure, spec)).collect(),
         }
     }
 
@@ -183,11 +186,11 @@ impl<'a> Table<'a> {
         rng: &mut dyn CryptoRng,
         sums: &mut [i64],
     ) {
-        let TableLayout { at, bands, measures } = self.place;
+        let TableLayout { at, bands, measures } = self.layout;
         let (group, band) = (cell / bands.max(1), cell % bands.max(1));
         let first = group * self.width + at + band * measures;
-        for (at, add) in (first..).zip(&self.adds) {
-            let value = add.value(row, grid, rng);
+        for (at, term) in (first..).zip(&self.terms) {
+            let value = term.value(row, grid, rng);
             if let Some(sum) = sums.get_mut(at) {
                 *sum = sum.saturating_add(value * self.weight * i64::from(counts));
             }
@@ -195,9 +198,10 @@ impl<'a> Table<'a> {
     }
 }
 
-impl Add {
-    fn of(measure: Measure<'_>, spec: &QuerySpec) -> Self {
-        let places = |columns: &[String]| columns.iter().map(|name| place(name, spec)).collect();
+impl Term {
+    fn from_measure(measure: Measure<'_>, spec: &QuerySpec) -> Self {
+        let places =
+            |columns: &[String]| columns.iter().map(|name| column_index(name, spec)).collect();
         match measure {
             Measure::Rows => Self::Count { columns: Vec::new(), missing: false },
             Measure::Missing(columns) => Self::Count { columns: places(columns), missing: true },
@@ -206,7 +210,7 @@ impl Add {
             }
             Measure::Product(columns, powers) => {
                 let factors = columns.iter().zip(powers);
-                Self::Product(factors.map(|(name, power)| Factor::of(name, power, spec)).collect())
+                Self::Product(factors.map(|(name, power)| Factor::new(name, power, spec)).collect())
             }
         }
     }
@@ -222,7 +226,8 @@ impl Add {
     fn value(&self, row: &[CellValue], grid: Grid, rng: &mut dyn CryptoRng) -> i64 {
         match self {
             Self::Count { columns, missing } => {
-                let any = |any, column: &usize| any | (seen(row, *column) == CellValue::Missing);
+                let any =
+                    |any, column: &usize| any | (value_at(row, *column) == CellValue::Missing);
                 grid.steps() * i64::from(columns.iter().fold(false, any) == *missing)
             }
             Self::Product(factors) => {
@@ -235,18 +240,18 @@ impl Add {
 }
 
 impl Factor {
-    fn of(name: &str, power: u8, spec: &QuerySpec) -> Self {
+    fn new(name: &str, power: u8, spec: &QuerySpec) -> Self {
         let (middle, half) = match spec.columns.get(name).and_then(Column::bounds) {
             Some((min, max)) => (f64::midpoint(min, max), (max - min) / 2.0),
             None => (0.0, f64::INFINITY),
         };
-        Self { column: place(name, spec), middle, half, power }
+        Self { column: column_index(name, spec), middle, half, power }
     }
 
     /// Returns the factor's value, or NaN if the cell is missing, even for a power of 0.
     #[inline]
     fn value(&self, row: &[CellValue]) -> f64 {
-        match seen(row, self.column) {
+        match value_at(row, self.column) {
             CellValue::Number(number) => {
                 let scaled = ((number - self.middle) / self.half).clamp(-1.0, 1.0);
                 // `powi` would cost a function call per cell.

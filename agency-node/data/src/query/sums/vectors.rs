@@ -6,34 +6,34 @@
 use rand_core::CryptoRng;
 use tributary_job::query::Truth;
 
-use super::by_code::{ByCode, Columns, Test};
+use super::by_code::{BatchCondition, ByCode, Columns};
 use super::measures::Measures;
-use super::{Division, Matching, Rows, Sums, Table};
+use super::{GroupingKey, RowMatch, RowMatcher, Sums, Table};
 use crate::query::condition::UNLISTED;
 
 /// Number of measures added in one pass, so that the dependency between consecutive rows of a cell stalls once for all
 /// of them.
-const TOGETHER: usize = 4;
+const MEASURES_PER_PASS: usize = 4;
 
 /// The per-code caches and buffers for adding batches to the [`Sums`] of one query.
-pub(in crate::query) struct Vectors {
-    places: Places,
+pub(in crate::query) struct BatchAccumulator {
+    batch_matcher: BatchMatcher,
     measures: Measures,
-    steps: [Vec<i64>; TOGETHER],
+    steps: [Vec<i64>; MEASURES_PER_PASS],
     /// Rows so far.
-    seen: i64,
+    rows_seen: i64,
 }
 
-/// The batch counterpart of [`Rows`], cached by code.
-struct Places {
-    filter: Test,
+/// The batch counterpart of [`RowMatcher`], cached by code.
+struct BatchMatcher {
+    filter: BatchCondition,
     groups: Vec<ByCode<u32>>,
     /// The condition and the bands of each table.
-    tables: Vec<(Test, ByCode<u32>)>,
+    tables: Vec<(BatchCondition, ByCode<u32>)>,
 }
 
 /// The results of matching a batch against one table.
-pub(in crate::query) struct Placed {
+pub(in crate::query) struct BatchMatches {
     table: usize,
     once: bool,
     /// For each row, the index of its result cell or of that cell's first sum. Every index fits in 32 bits.
@@ -41,44 +41,47 @@ pub(in crate::query) struct Placed {
     holds: Vec<bool>,
 }
 
-impl Vectors {
+impl BatchAccumulator {
     /// Creates empty caches for these sums.
-    pub(in crate::query) fn of(sums: &Sums<'_>) -> Self {
-        let Rows { filter, groups, tables } = &sums.rows;
+    pub(in crate::query) fn new(sums: &Sums<'_>) -> Self {
+        let RowMatcher { filter, groups, tables } = &sums.matcher;
         let of_table = |table: &Table<'_>| {
             let bands = table.bands.as_ref().map_or(UNLISTED, |bands| bands.column);
-            (Test::of(&table.filter), ByCode::new(bands))
+            (BatchCondition::from_condition(&table.filter), ByCode::new(bands))
         };
         let mut measures = Measures::default();
-        tables.iter().flat_map(|table| &table.adds).for_each(|add| measures.list(add));
-        let places = Places {
-            filter: Test::of(filter),
+        tables.iter().flat_map(|table| &table.terms).for_each(|add| measures.register(add));
+        let batch_matcher = BatchMatcher {
+            filter: BatchCondition::from_condition(filter),
             groups: groups.iter().map(|key| ByCode::new(key.column)).collect(),
             tables: tables.iter().map(of_table).collect(),
         };
-        Self { places, measures, steps: Default::default(), seen: 0 }
+        Self { batch_matcher, measures, steps: Default::default(), rows_seen: 0 }
     }
 
     /// Adds a batch. The sums must be those for which this accumulator was created.
     pub(in crate::query) fn add(
         &mut self,
         columns: &Columns<'_>,
-        Sums { rows, grid, sums }: &mut Sums<'_>,
+        Sums { matcher: rows, grid, sums }: &mut Sums<'_>,
         rng: &mut dyn CryptoRng,
     ) {
-        let Self { places, measures, steps, seen } = self;
-        *seen += columns.batch.rows as i64;
-        measures.draw(columns.batch.rows, rng);
+        let Self { batch_matcher, measures, steps, rows_seen } = self;
+        *rows_seen += columns.batch.rows as i64;
+        measures.draw_randomness(columns.batch.rows, rng);
         measures.update(columns);
-        let placed = places.of(rows, columns, |table| (table.width, table.place.measures));
-        for (table, Placed { cells: first, holds, .. }) in rows.tables.iter().zip(placed) {
+        let matches =
+            batch_matcher.locate(rows, columns, |table| (table.width, table.layout.measures));
+        for (table, BatchMatches { cells: first, holds, .. }) in rows.tables.iter().zip(matches) {
             let is_divided = !rows.groups.is_empty() || table.bands.is_some();
             // No row adds more to any sum than it adds to a count.
-            let may_overflow = seen.checked_mul(grid.steps() * table.weight).is_none();
-            for (at, adds) in (table.place.at..).step_by(TOGETHER).zip(table.adds.chunks(TOGETHER))
+            let may_overflow = rows_seen.checked_mul(grid.steps() * table.weight).is_none();
+            for (at, adds) in (table.layout.at..)
+                .step_by(MEASURES_PER_PASS)
+                .zip(table.terms.chunks(MEASURES_PER_PASS))
             {
                 for (add, steps) in adds.iter().zip(&mut *steps) {
-                    measures.steps(add, (holds.as_slice(), table.weight), *grid, steps);
+                    measures.compute_steps(add, (holds.as_slice(), table.weight), *grid, steps);
                 }
                 let (sums, [a, b, c, d]) = (sums.get_mut(at..).unwrap_or_default(), &*steps);
                 match adds.len() {
@@ -104,50 +107,55 @@ impl Vectors {
     }
 
     /// Matches a batch against each table, without changing the sums.
-    pub(in crate::query) fn show(&mut self, columns: &Columns<'_>, sums: &Sums<'_>) -> Vec<Placed> {
-        self.places.of(&sums.rows, columns, |table| (table.place.bands, 1))
+    pub(in crate::query) fn match_batch(
+        &mut self,
+        columns: &Columns<'_>,
+        sums: &Sums<'_>,
+    ) -> Vec<BatchMatches> {
+        self.batch_matcher.locate(&sums.matcher, columns, |table| (table.layout.bands, 1))
     }
 }
 
-impl Places {
+impl BatchMatcher {
     /// Computes each row's cell index and match flag for each table. `strides` returns a table's index stride for
     /// groups and for bands.
     #[inline(never)]
-    fn of(
+    fn locate(
         &mut self,
-        rows: &Rows<'_>,
+        rows: &RowMatcher<'_>,
         columns: &Columns<'_>,
-        apart: fn(&Table<'_>) -> (usize, usize),
-    ) -> Vec<Placed> {
-        let asked = self.filter.holds(columns);
-        let mut groups = vec![0; asked.len()];
+        strides: fn(&Table<'_>) -> (usize, usize),
+    ) -> Vec<BatchMatches> {
+        let selected = self.filter.evaluate(columns);
+        let mut groups = vec![0; selected.len()];
         for (key, cells) in rows.groups.iter().zip(&mut self.groups) {
-            divide(&mut groups, (key.cells, 1), (key, cells), columns);
+            apply_key(&mut groups, (key.cells, 1), (key, cells), columns);
         }
-        let mut placed = Vec::new();
+        let mut matches = Vec::new();
         for (table, (filter, bands)) in rows.tables.iter().zip(&mut self.tables) {
-            let own = filter.holds(columns);
-            let both =
-                |(asked, own): (&Truth, &Truth)| (*asked == Truth::Yes) & (*own == Truth::Yes);
-            let holds = asked.iter().zip(&own).map(both).collect();
-            let (mut cells, (outer, inner)) = (groups.clone(), apart(table));
+            let own = filter.evaluate(columns);
+            let both = |(selected, own): (&Truth, &Truth)| {
+                (*selected == Truth::Yes) & (*own == Truth::Yes)
+            };
+            let holds = selected.iter().zip(&own).map(both).collect();
+            let (mut cells, (outer, inner)) = (groups.clone(), strides(table));
             match &table.bands {
-                Some(key) => divide(&mut cells, (outer, inner), (key, bands), columns),
+                Some(key) => apply_key(&mut cells, (outer, inner), (key, bands), columns),
                 None => cells.iter_mut().for_each(|cell| *cell = cell.wrapping_mul(outer as u32)),
             }
-            placed.push(Placed { table: placed.len(), once: table.persons, cells, holds });
+            matches.push(BatchMatches { table: matches.len(), once: table.persons, cells, holds });
         }
-        placed
+        matches
     }
 }
 
-impl Placed {
+impl BatchMatches {
     /// Returns the match result of one row.
     #[inline]
-    pub(in crate::query) fn row(&self, at: usize) -> Matching {
+    pub(in crate::query) fn row(&self, at: usize) -> RowMatch {
         let cell = self.cells.get(at).map_or(0, |cell| *cell as usize);
         let holds = self.holds.get(at).is_some_and(|holds| *holds);
-        Matching { table: self.table, cell, once: self.once, holds }
+        RowMatch { table: self.table, cell, once: self.once, holds }
     }
 }
 
@@ -169,10 +177,10 @@ fn add_up<const N: usize>(sums: &mut [i64], first: &[u32], steps: [&[i64]; N]) {
 }
 
 /// Multiplies each row's index by `outer`, and adds `inner` times its cell under `key`.
-fn divide(
+fn apply_key(
     numbers: &mut [u32],
     (outer, inner): (usize, usize),
-    (key, cells): (&Division<'_>, &mut ByCode<u32>),
+    (key, cells): (&GroupingKey<'_>, &mut ByCode<u32>),
     columns: &Columns<'_>,
 ) {
     let cells = cells.update(columns, |row| (key.cell(row) * inner) as u32);

@@ -11,7 +11,7 @@ use crate::error::UNCLOSED_QUOTE;
 use crate::mapping::Mapping;
 use crate::source::column_format::ColumnFormat;
 use crate::source::survey::{Findings, MAX_KEYS, Setting};
-use crate::source::{ColumnType, CsvForm, Format, Quoting, column_key};
+use crate::source::{ColumnType, CsvDialect, Format, Quoting, column_key};
 
 /// A table that can be registered.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub enum RegistrationError {
 
 /// Settings that the owner has to add.
 #[derive(Default)]
-struct Needed {
+struct MissingSettings {
     problems: Vec<String>,
     /// Keys of the section `[file]`.
     file: Vec<String>,
@@ -53,7 +53,7 @@ struct Needed {
     sections: Vec<String>,
 }
 
-impl Needed {
+impl MissingSettings {
     fn file_key(&mut self, problem: String, line: String) {
         self.problems.push(problem);
         self.file.push(line + "\n");
@@ -85,24 +85,27 @@ impl Records {
     /// If the table cannot be read, or needs settings.
     pub fn register_for_persons(&self) -> Result<Registration, RegistrationError> {
         let mut findings = self.survey().map_err(|error| self.explain(error))?;
-        findings.unclear.append(&mut findings.unclear_for_persons);
+        findings.ambiguous.append(&mut findings.ambiguous_for_persons);
         self.register_findings(findings)
     }
 
     fn register_findings(&self, mut findings: Findings) -> Result<Registration, RegistrationError> {
-        if !self.has_written_formats() {
+        if !self.has_inferred_formats() {
             return Ok(Registration { stored: String::new(), findings });
         }
-        let mut needed = Needed::default();
-        self.settle_structure(&mut findings, &mut needed);
-        settle_columns(&self.mapping, &mut findings, &mut needed);
+        let mut needed = MissingSettings::default();
+        self.resolve_structure(&mut findings, &mut needed);
+        resolve_columns(&self.mapping, &mut findings, &mut needed);
         if !needed.problems.is_empty() {
             return Err(needed.into_error());
         }
-        let structure =
-            if self.mapping.knows_form() { String::new() } else { findings.structure_toml() };
+        let structure = if self.mapping.has_detected_format() {
+            String::new()
+        } else {
+            findings.structure_toml()
+        };
         // The section is stored even if it is empty, because expressions depend on whether it exists.
-        let types = match (self.mapping.knows_types(), findings.types.is_empty()) {
+        let types = match (self.mapping.has_column_types(), findings.types.is_empty()) {
             (true, _) => String::new(),
             (false, true) => "[found.types]\n".to_owned(),
             (false, false) => findings.types_toml(),
@@ -117,10 +120,13 @@ impl Records {
     fn explain(&self, error: DataError) -> RegistrationError {
         let is_unclosed =
             matches!(&error, DataError::Unreadable { problem, .. } if *problem == UNCLOSED_QUOTE);
-        if !is_unclosed || self.mapping.knows_form() || self.reading().csv.quoting.is_some() {
+        if !is_unclosed
+            || self.mapping.has_detected_format()
+            || self.read_options().csv.quoting.is_some()
+        {
             return error.into();
         }
-        let mut needed = Needed::default();
+        let mut needed = MissingSettings::default();
         let problem = format!(
             "{error}. A setting helps only if a text really has many lines that look like rows"
         );
@@ -128,13 +134,13 @@ impl Records {
         needed.into_error()
     }
 
-    fn settle_structure(&self, findings: &mut Findings, needed: &mut Needed) {
-        if self.mapping.knows_form() {
+    fn resolve_structure(&self, findings: &mut Findings, needed: &mut MissingSettings) {
+        if self.mapping.has_detected_format() {
             return;
         }
-        let reading = self.reading();
+        let reading = self.read_options();
         if let (Some(other), Some(form)) = (findings.structure.other_lines_above, findings.form) {
-            let above = form.above.unwrap_or(0);
+            let above = form.lines_above.unwrap_or(0);
             needed.file_key(
                 format!("the header may be line {} or line {}", above + 1, other + 1),
                 format!("lines_above = {}  # or {}", above.max(other), above.min(other)),
@@ -143,7 +149,8 @@ impl Records {
         if let Some(form) = findings.form.filter(|form| form.delimiter.is_some()) {
             let quoting = reading.csv.quoting.or_else(|| infer_quoting(form, findings, needed));
             if quoting.is_some() {
-                findings.form = Some(CsvForm { quoting, multiline: None, texts: None, ..form });
+                findings.form =
+                    Some(CsvDialect { quoting, multiline: None, text_rule: None, ..form });
                 findings.lost_texts = None;
             }
         }
@@ -169,14 +176,18 @@ impl Records {
 
     /// Returns whether column formats are inferred for this source. Texts and images have none, and database cells are
     /// never reinterpreted without a declaration.
-    pub(super) fn has_written_formats(&self) -> bool {
-        !self.is_elsewhere() && !matches!(self.reading().format, Format::Texts | Format::Images)
+    pub(super) fn has_inferred_formats(&self) -> bool {
+        !self.is_external() && !matches!(self.read_options().format, Format::Texts | Format::Images)
     }
 }
 
 /// The quoting of a CSV file. `None` keeps the rule in `form`, where every row has a quoted text and so no line of a text can
 /// pass for a row.
-fn infer_quoting(form: CsvForm, findings: &Findings, needed: &mut Needed) -> Option<Quoting> {
+fn infer_quoting(
+    form: CsvDialect,
+    findings: &Findings,
+    needed: &mut MissingSettings,
+) -> Option<Quoting> {
     let quotes = findings.structure.quotes;
     let has_multiline = form.multiline == Some(true);
     if let Some(line) = quotes.stray_mark {
@@ -195,26 +206,28 @@ fn infer_quoting(form: CsvForm, findings: &Findings, needed: &mut Needed) -> Opt
             format!("a backslash escapes a quotation mark in line {escape}, but seems to be text in line {literal}"),
             "quoting = \"backslash\"  # or \"standard\"".to_owned(),
         );
-    } else if form.texts.is_some_and(|rule| rule.quoted) && findings.lost_texts.is_none() {
+    } else if form.text_rule.is_some_and(|rule| rule.quoted) && findings.lost_texts.is_none() {
         return None;
     }
     Some(if quotes.backslash.is_some() { Quoting::Backslash } else { Quoting::Standard })
 }
 
 /// Replaces inferred formats by declared ones, and collects the columns that still need a setting.
-fn settle_columns(mapping: &Mapping, findings: &mut Findings, needed: &mut Needed) {
-    let sections: BTreeSet<String> = mapping.written().keys().map(|n| column_key(n)).collect();
+fn resolve_columns(mapping: &Mapping, findings: &mut Findings, needed: &mut MissingSettings) {
+    let sections: BTreeSet<String> =
+        mapping.column_formats().keys().map(|n| column_key(n)).collect();
     let declared: BTreeMap<String, (String, ColumnFormat)> = mapping.declared_formats();
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
-    let Findings { written, types, typed, optional, unclear, outliers, .. } = findings;
+    let Findings { written, types, typed, optional, ambiguous: unclear, outliers, .. } = findings;
     // Without the types that the survey proposes, no format is optional.
-    let has_type = |name: &String| !mapping.knows_types() || mapping.column_type(name).is_some();
+    let has_type =
+        |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     written.retain(|name, _| is_inferred(name) && !(optional.contains(name) && has_type(name)));
     types.retain(|name, _| is_inferred(name) || typed.contains(name));
     outliers.retain(|(name, _)| is_inferred(name));
     unclear.retain(|open| {
-        let is_stored = open.setting == Setting::Type && mapping.knows_types();
+        let is_stored = open.setting == Setting::Type && mapping.has_column_types();
         is_inferred(&open.column) && mapping.exposes(&open.column) && !is_stored
     });
     let typed: BTreeSet<String> = typed.iter().map(|name| column_key(name)).collect();

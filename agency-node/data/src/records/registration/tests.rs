@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::*;
-use crate::mapping::Mapped;
+use crate::mapping::MappedTable;
 use crate::records::Source;
 use crate::source::tests::parquet;
 use crate::source::{Number, Row, Table as _};
@@ -39,7 +39,7 @@ fn register(path: &Path, own: &str) -> Result<String, String> {
 /// The numbers of a column, in the rows that can be read.
 fn numbers(path: &Path, mapping: &str, column: &str) -> Vec<Option<f64>> {
     let records = Records::new(path.to_owned(), Source::File, Some(mapping)).unwrap();
-    let mut table = Mapped::new(records.open().unwrap(), &records.mapping);
+    let mut table = MappedTable::new(records.open().unwrap(), &records.mapping);
     table.select(&[column.to_owned()]).unwrap();
     let (mut row, mut all) = (Row::default(), Vec::new());
     while table.next(&mut row).unwrap() {

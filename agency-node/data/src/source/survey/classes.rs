@@ -4,7 +4,7 @@
 use std::ops::{Index, IndexMut};
 
 use tributary_value::calendar::Moment;
-use tributary_value::number::{amount, with_comma, with_point};
+use tributary_value::number::{parse_amount, parse_with_decimal_comma, parse_with_decimal_point};
 
 use crate::source::restored::{date_in_both_orders, without_decimals};
 
@@ -129,17 +129,17 @@ impl Class {
     }
 
     fn number(bytes: &[u8]) -> Option<Self> {
-        let default = amount(bytes);
+        let default = parse_amount(bytes);
         let has_mark = bytes.iter().any(|byte| matches!(byte, b'.' | b','));
         if !has_mark && bytes.is_ascii() {
             return default.map(|_| Self::Unmarked);
         }
         let text = std::str::from_utf8(bytes).ok()?;
-        Some(match (default, with_comma(text)) {
+        Some(match (default, parse_with_decimal_comma(text)) {
             (Some(default), Some(comma)) if default == comma => Self::Unmarked,
             (Some(_), Some(_)) => Self::AmbiguousPoint,
             (Some(_), None) => Self::with_zeros(bytes, Self::Point, Self::PointZero),
-            (None, _) if with_point(text).is_some() => Self::AmbiguousComma,
+            (None, _) if parse_with_decimal_point(text).is_some() => Self::AmbiguousComma,
             (None, Some(_)) => Self::with_zeros(bytes, Self::Comma, Self::CommaZero),
             (None, None) => return None,
         })

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::column_stats::ColumnStats;
 use super::inference::{
-    FileEvidence, Inferred, Open, infer, is_format_sensitive, open_for_persons, own_decimal_mark,
+    FileEvidence, Inferred, UnresolvedSetting, infer, is_format_sensitive, own_decimal_mark,
+    unresolved_for_persons,
 };
-use super::seen::Seen;
 use crate::source::column_format::ColumnFormat;
-use crate::source::{ColumnType, CsvForm, Structure, TextRule, column_key};
+use crate::source::{ColumnType, CsvDialect, Structure, TextRule, column_key};
 
 /// The detected formats of a table and its columns.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -19,9 +20,9 @@ pub struct Findings {
     /// Columns of `written` whose format few cells show and no cell needs once the column's type is stored.
     pub optional: BTreeSet<String>,
     /// Columns that need a setting.
-    pub unclear: Vec<Ambiguity>,
+    pub ambiguous: Vec<Ambiguity>,
     /// Further columns that need a setting if the unit of privacy is a person.
-    pub unclear_for_persons: Vec<Ambiguity>,
+    pub ambiguous_for_persons: Vec<Ambiguity>,
     /// Columns in which a few cells do not follow the format of the others, each with a description.
     pub outliers: Vec<(String, String)>,
     /// The decimal mark of columns whose own numbers show it.
@@ -29,7 +30,7 @@ pub struct Findings {
     /// Columns of timestamps in UTC or with a UTC offset, whose local time depends on the dataset's time zone.
     pub instants: Vec<String>,
     /// The dialect of a CSV file.
-    pub form: Option<CsvForm>,
+    pub form: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
     /// The types of the columns in which a change of notation would alter how cells are read.
@@ -43,11 +44,11 @@ pub struct Findings {
     /// The count and first line of rows whose multi-line cells cannot be distinguished from other rows.
     pub lost_texts: Option<(u64, u64)>,
     /// Rows with text that is not UTF-8, and the line of the first.
-    pub foreign: Option<(u64, u64)>,
+    pub non_utf8_rows: Option<(u64, u64)>,
     /// Whether the non-UTF-8 text seems to use an MS-DOS code page.
-    pub of_dos: bool,
+    pub is_dos_text: bool,
     /// The unusable files of a folder, each with its problem.
-    pub files: Vec<(String, &'static str)>,
+    pub bad_files: Vec<(String, &'static str)>,
 }
 
 /// A column whose format cannot be inferred from its cells.
@@ -100,58 +101,67 @@ impl Ambiguity {
 
 impl Findings {
     /// Infers the formats of the columns. `semicolons` is true if the file's delimiter is a semicolon.
-    pub(super) fn from_columns(columns: &[Seen], names: &[String], semicolons: bool) -> Self {
-        let file = FileEvidence::new(columns.iter().map(|seen| &seen.counts), semicolons);
+    pub(super) fn from_columns(
+        columns: &[ColumnStats],
+        names: &[String],
+        semicolons: bool,
+    ) -> Self {
+        let file = FileEvidence::new(columns.iter().map(|stats| &stats.counts), semicolons);
         // Names that differ only in spelling share one stored format, so their columns must agree on it.
         let mut shared: BTreeMap<String, Vec<Option<Inferred>>> = BTreeMap::new();
-        let results: Vec<_> = columns.iter().map(|seen| infer(&seen.counts, file)).collect();
-        for ((seen, name), result) in columns.iter().zip(names).zip(&results) {
-            if is_format_sensitive(&seen.counts) {
-                let stored = result.ok().map(|inferred| inferred.stored(&seen.counts));
+        let results: Vec<_> = columns.iter().map(|stats| infer(&stats.counts, file)).collect();
+        for ((stats, name), result) in columns.iter().zip(names).zip(&results) {
+            if is_format_sensitive(&stats.counts) {
+                let stored = result.ok().map(|inferred| inferred.stored(&stats.counts));
                 shared.entry(column_key(name)).or_default().push(stored);
             }
         }
         let mut findings = Self::default();
-        for ((seen, name), result) in columns.iter().zip(names).zip(results) {
-            findings.instants.extend(seen.instants.then(|| name.clone()));
-            findings.unclear.extend(seen.open_century(name));
+        for ((stats, name), result) in columns.iter().zip(names).zip(results) {
+            findings.instants.extend(stats.instants.then(|| name.clone()));
+            findings.ambiguous.extend(stats.century_ambiguity(name));
             let result = match (shared.get(&column_key(name)), result) {
-                (Some(_), _) if !is_format_sensitive(&seen.counts) => continue,
+                (Some(_), _) if !is_format_sensitive(&stats.counts) => continue,
                 (Some(all), Ok(own)) if all.iter().any(|other| Some(other) != all.first()) => {
                     Err(match own {
-                        Inferred::Numbers(_) => Open::Decimal,
-                        Inferred::Dates(order) => Open::DateOrder(order.map_or(0, |(row, _)| row)),
-                        Inferred::Truth => Open::Truth,
-                        Inferred::Text => Open::Type,
+                        Inferred::Numbers(_) => UnresolvedSetting::Decimal,
+                        Inferred::Dates(order) => {
+                            UnresolvedSetting::DateOrder(order.map_or(0, |(row, _)| row))
+                        }
+                        Inferred::Truth => UnresolvedSetting::Truth,
+                        Inferred::Text => UnresolvedSetting::Type,
                     })
                 }
                 _ => result,
             };
             match result {
                 Ok(inferred) => {
-                    findings.add(name, seen, inferred);
-                    let remark = seen.possible_thousands(inferred, file);
+                    findings.add(name, stats, inferred);
+                    let remark = stats.possible_thousands(inferred, file);
                     findings.outliers.extend(remark.map(|remark| (name.clone(), remark)));
-                    let open = open_for_persons(inferred, &seen.counts);
-                    let open = open.map(|open| seen.ambiguity(name, open, file.suggests_comma()));
-                    findings.unclear_for_persons.extend(open);
+                    let unresolved = unresolved_for_persons(inferred, &stats.counts);
+                    let unresolved = unresolved
+                        .map(|unresolved| stats.ambiguity(name, unresolved, file.suggests_comma()));
+                    findings.ambiguous_for_persons.extend(unresolved);
                 }
-                Err(open) => {
-                    findings.unclear.push(seen.ambiguity(name, open, file.suggests_comma()))
-                }
+                Err(unresolved) => findings.ambiguous.push(stats.ambiguity(
+                    name,
+                    unresolved,
+                    file.suggests_comma(),
+                )),
             }
         }
         findings
     }
 
-    fn add(&mut self, name: &str, seen: &Seen, inferred: Inferred) {
+    fn add(&mut self, name: &str, stats: &ColumnStats, inferred: Inferred) {
         let name = || name.to_owned();
-        self.types.extend(seen.column_type(inferred).map(|kind| (name(), kind)));
+        self.types.extend(stats.column_type(inferred).map(|kind| (name(), kind)));
         self.written.extend(inferred.format().map(|format| (name(), format)));
-        self.optional.extend((inferred.stored(&seen.counts) != inferred).then(name));
-        self.outliers.extend(seen.outliers(inferred).map(|remark| (name(), remark)));
+        self.optional.extend((inferred.stored(&stats.counts) != inferred).then(name));
+        self.outliers.extend(stats.outliers(inferred).map(|remark| (name(), remark)));
         if let Inferred::Numbers(_) = inferred {
-            self.decimals.extend(own_decimal_mark(&seen.counts).map(|mark| (name(), mark)));
+            self.decimals.extend(own_decimal_mark(&stats.counts).map(|mark| (name(), mark)));
         }
     }
 
@@ -195,7 +205,16 @@ impl Findings {
     }
 }
 
-fn form_toml(CsvForm { above, header, multiline, texts, quoting, .. }: CsvForm) -> String {
+fn form_toml(
+    CsvDialect {
+        lines_above: above,
+        header_lines: header,
+        multiline,
+        text_rule: texts,
+        quoting,
+        ..
+    }: CsvDialect,
+) -> String {
     let mut text = format!("lines_above = {}\n", above.unwrap_or(0));
     header.iter().for_each(|lines| text += &format!("header_lines = {lines}\n"));
     if let Some(quoting) = quoting {

@@ -10,14 +10,14 @@ use crate::source::column_format::ColumnFormat;
 use crate::source::restored::DATE_ORDERS;
 
 /// Evidence must outnumber contrary cells by this factor, and cover one in this many ambiguous cells.
-const RATIO: u64 = 20;
+const EVIDENCE_RATIO: u64 = 20;
 
 /// Minimum number of cells that may determine how other cells are read.
 const MIN_EVIDENCE: u64 = 2;
 
 /// The setting that an ambiguous column needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Open {
+pub(super) enum UnresolvedSetting {
     /// The decimal mark of `1.234` or `1,234`.
     Decimal,
     /// Many cells have a decimal point, and many a decimal comma.
@@ -93,12 +93,12 @@ fn agree(supporting: u64, contrary: u64) -> bool {
 }
 
 fn is_rare(cells: u64, among: u64) -> bool {
-    cells.saturating_mul(RATIO) <= among
+    cells.saturating_mul(EVIDENCE_RATIO) <= among
 }
 
 /// Returns whether `evidence` unambiguous cells suffice to determine how the ambiguous ones are read.
 pub(super) fn is_enough(evidence: u64, ambiguous: u64) -> bool {
-    evidence >= MIN_EVIDENCE && evidence.saturating_mul(RATIO) >= ambiguous
+    evidence >= MIN_EVIDENCE && evidence.saturating_mul(EVIDENCE_RATIO) >= ambiguous
 }
 
 /// Returns whether `cells` cells of one type make up the column, apart from words such as `unknown` and a few outliers
@@ -114,7 +114,7 @@ pub(super) fn consists_of(cells: u64, counts: &Counts) -> bool {
 ///
 /// # Errors
 /// The setting that is needed if the evidence is weak, contradictory, or one row away from another result.
-pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, Open> {
+pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSetting> {
     let own = propose(counts, file)?;
     // Typed numbers are affected only where the column is taken for dates, which needs a majority of other cells.
     let has_few_typed = counts[Class::Typed] > 0 && 2 * counts[Class::Typed] <= counts.total() + 2;
@@ -139,7 +139,7 @@ pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, Ope
                 let differs = |class: &Class| own.reading(*class) != other.reading(*class);
                 let mut classes = Class::ALL.into_iter().filter(|class| common[*class] > 0);
                 if let Some(class) = classes.find(differs) {
-                    return Err(Open::for_class(class));
+                    return Err(UnresolvedSetting::for_class(class));
                 }
             }
         }
@@ -151,14 +151,21 @@ pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, Ope
 ///
 /// No gap between thresholds is wide enough then. So only one reading of each class is accepted without a setting, the one
 /// that is usual in the US: any two accepted tables read their common cells alike.
-pub(super) fn open_for_persons(inferred: Inferred, counts: &Counts) -> Option<Open> {
+pub(super) fn unresolved_for_persons(
+    inferred: Inferred,
+    counts: &Counts,
+) -> Option<UnresolvedSetting> {
     let usual = |class| match class {
         Class::OrderedDate(row, _) => Inferred::Dates(Some((row, Order::MonthFirst))),
         _ => Inferred::Numbers(Some('.')),
     };
     let stored = inferred.stored(counts);
     let differs = |class: &Class| stored.reading(*class) != usual(*class).reading(*class);
-    Class::ALL.into_iter().filter(|class| counts[*class] > 0).find(differs).map(Open::for_class)
+    Class::ALL
+        .into_iter()
+        .filter(|class| counts[*class] > 0)
+        .find(differs)
+        .map(UnresolvedSetting::for_class)
 }
 
 /// Whether the column has a text whose value depends on the column's format.
@@ -170,7 +177,7 @@ pub(super) fn is_format_sensitive(counts: &Counts) -> bool {
 }
 
 /// Applies the thresholds.
-fn propose(counts: &Counts, file: FileEvidence) -> Result<Inferred, Open> {
+fn propose(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSetting> {
     let (trues, falses) = (counts[Class::True], counts[Class::False]);
     let rest = counts.total() - trues - falses;
     // `f` without `t` is as often "female".
@@ -201,7 +208,7 @@ pub(super) fn own_decimal_mark(counts: &Counts) -> Option<char> {
     (agree(points, commas) && decides(points)).then_some('.')
 }
 
-fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Open> {
+fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, UnresolvedSetting> {
     let (points, commas) = (counts.points(), counts.commas());
     let (with_point, with_comma) = (counts[Class::AmbiguousPoint], counts[Class::AmbiguousComma]);
     match own_decimal_mark(counts) {
@@ -209,7 +216,7 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Ope
         Some(mark) => return Ok(Some(mark)),
         None if with_point + with_comma > 0 => {}
         None if points + commas == 0 => return Ok(None),
-        None => return Err(Open::MixedDecimals),
+        None => return Err(UnresolvedSetting::MixedDecimals),
     }
     let shows = |own, contrary| is_enough(own, with_point + with_comma) && agree(own, contrary);
     let is_comma_file = file.semicolons && shows(file.commas, file.points);
@@ -234,10 +241,10 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Ope
             return Ok(Some('.'));
         }
     }
-    Err(Open::Decimal)
+    Err(UnresolvedSetting::Decimal)
 }
 
-fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, Open> {
+fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, UnresolvedSetting> {
     let with = |row| counts.sum(|class| matches!(class, Class::OrderedDate(own, _) if own == row));
     let row = usize::from(with(1) > with(0));
     let count = |order| counts[Class::OrderedDate(row, order)];
@@ -253,12 +260,12 @@ fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, O
     match (days + months + ambiguous, days.min(months)) {
         (0, _) => Ok((ordered > 0).then_some((row, Order::Same))),
         _ if is_rare(ordered, counts[Class::StandardDate]) => Ok(None),
-        (_, fewer) if is_enough(fewer, days + months) => Err(Open::MixedDates(row)),
-        _ => Err(Open::DateOrder(row)),
+        (_, fewer) if is_enough(fewer, days + months) => Err(UnresolvedSetting::MixedDates(row)),
+        _ => Err(UnresolvedSetting::DateOrder(row)),
     }
 }
 
-impl Open {
+impl UnresolvedSetting {
     /// The setting that decides how cells of a class are read.
     fn for_class(class: Class) -> Self {
         match class {

@@ -4,21 +4,21 @@
 //! one. It always counts all cells, so that its result does not depend on the order of the rows.
 
 mod classes;
+mod column_stats;
 mod findings;
 mod inference;
-mod seen;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashMap;
 
-use tributary_value::number::EXACT;
+use tributary_value::number::MAX_EXACT_INTEGER;
 
+use self::column_stats::ColumnStats;
 pub use self::findings::{Ambiguity, Findings, Setting};
 use self::inference::{is_format_sensitive, own_decimal_mark};
-use self::seen::Seen;
-use super::decode::is_of_dos;
+use super::decode::looks_like_dos;
 use super::row::{Cell, Defect, Row};
 use super::{Notes, Table};
 use crate::error::DataError;
@@ -79,20 +79,20 @@ pub fn survey_columns(
 #[derive(Debug)]
 pub struct ColumnSurvey {
     names: Vec<String>,
-    columns: Vec<Seen>,
+    columns: Vec<ColumnStats>,
     /// For each column, whether it has an integer too large for an f64 to represent exactly.
     long_numbers: Vec<bool>,
     rows: u64,
-    foreign: Option<(u64, u64)>,
-    of_dos: bool,
+    non_utf8_rows: Option<(u64, u64)>,
+    is_dos_text: bool,
 }
 
 impl ColumnSurvey {
     /// Starts a survey of a table in which these columns are selected.
     pub fn new(names: Vec<String>) -> Self {
         let (columns, long_numbers) =
-            (vec![Seen::default(); names.len()], vec![false; names.len()]);
-        Self { names, columns, long_numbers, rows: 0, foreign: None, of_dos: false }
+            (vec![ColumnStats::default(); names.len()], vec![false; names.len()]);
+        Self { names, columns, long_numbers, rows: 0, non_utf8_rows: None, is_dos_text: false }
     }
 
     /// Adds a row.
@@ -100,25 +100,25 @@ impl ColumnSurvey {
     /// # Errors
     /// If the row is defective.
     pub fn add(&mut self, row: &Row, missing: &[String]) -> Result<(), DataError> {
-        let Self { columns, long_numbers, rows, foreign, of_dos, .. } = self;
+        let Self { columns, long_numbers, rows, non_utf8_rows, is_dos_text, .. } = self;
         if let Some(defect) = row.defect() {
-            return Err(DataError::of_defect(defect, row.line()));
+            return Err(DataError::from_defect(defect, row.line()));
         }
         *rows += 1;
-        if !row.is_text() {
-            foreign.get_or_insert((0, row.line())).0 += 1;
-            let has_dos = |at| matches!(row.cell(at), Cell::Text(text) if is_of_dos(text));
-            *of_dos = *of_dos || (0..row.len()).any(has_dos);
+        if !row.is_utf8() {
+            non_utf8_rows.get_or_insert((0, row.line())).0 += 1;
+            let has_dos = |at| matches!(row.cell(at), Cell::Text(text) if looks_like_dos(text));
+            *is_dos_text = *is_dos_text || (0..row.len()).any(has_dos);
         }
-        for (at, (seen, is_long)) in columns.iter_mut().zip(long_numbers).enumerate() {
-            match (row.cell(at), row.meaning(at)) {
+        for (at, (stats, is_long)) in columns.iter_mut().zip(long_numbers).enumerate() {
+            match (row.cell(at), row.number_override(at)) {
                 (Cell::Missing, _) => {}
-                (Cell::Text(text), None) => seen.add(text, missing),
+                (Cell::Text(text), None) => stats.add(text, missing),
                 (Cell::Integer(number), _) => {
-                    *is_long |= number.unsigned_abs() >= EXACT as u64;
-                    seen.add_typed(true);
+                    *is_long |= number.unsigned_abs() >= MAX_EXACT_INTEGER as u64;
+                    stats.add_typed(true);
                 }
-                _ => seen.add_typed(false),
+                _ => stats.add_typed(false),
             }
         }
         Ok(())
@@ -126,16 +126,17 @@ impl ColumnSurvey {
 
     /// Whether the decimal mark of one of the columns that `is_selected` selects depends on columns outside of this
     /// survey.
-    pub fn needs_other_columns(&self, is_meant: impl Fn(&str) -> bool) -> bool {
-        let mut meant = self.columns.iter().zip(&self.names).filter(|(_, name)| is_meant(name));
-        meant.any(|(Seen { counts, .. }, _)| {
+    pub fn needs_other_columns(&self, is_selected: impl Fn(&str) -> bool) -> bool {
+        let mut selected =
+            self.columns.iter().zip(&self.names).filter(|(_, name)| is_selected(name));
+        selected.any(|(ColumnStats { counts, .. }, _)| {
             counts.ambiguous_numbers() > 0 && own_decimal_mark(counts).is_none()
         })
     }
 
     /// Derives the findings from all rows and the table's notes.
     pub fn finish(self, notes: Notes) -> Findings {
-        let Self { names, columns, long_numbers, rows, foreign, of_dos } = self;
+        let Self { names, columns, long_numbers, rows, non_utf8_rows, is_dos_text } = self;
         let long = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
         let long_numbers = long.map(|(name, _)| name.clone()).collect();
         let Notes { form, mut structure, lost_texts, types, instants, .. } = notes;
@@ -147,7 +148,16 @@ impl ColumnSurvey {
         findings.types.extend(types);
         structure.columns.iter_mut().for_each(|all| all.retain(|name| names.contains(name)));
         let rows = Some(rows);
-        Findings { form, structure, long_numbers, lost_texts, rows, foreign, of_dos, ..findings }
+        Findings {
+            form,
+            structure,
+            long_numbers,
+            lost_texts,
+            rows,
+            non_utf8_rows,
+            is_dos_text,
+            ..findings
+        }
     }
 }
 
@@ -170,9 +180,9 @@ fn survey_texts(table: &mut dyn Table, missing: &[String]) -> Result<Findings, D
 #[derive(Default)]
 struct KeySurvey {
     names: Vec<String>,
-    columns: Vec<Seen>,
+    columns: Vec<ColumnStats>,
     /// For each name, its position in `columns` and the last row that had it.
-    places: HashMap<String, (usize, u64)>,
+    positions: HashMap<String, (usize, u64)>,
     /// Index of the current row.
     row: u64,
     has_untracked_columns: bool,
@@ -181,7 +191,7 @@ struct KeySurvey {
 impl KeySurvey {
     fn add(&mut self, name: &str, text: &[u8], missing: &[String]) {
         let is_full = self.names.len() >= MAX_KEYS;
-        let at = match self.places.get_mut(name) {
+        let at = match self.positions.get_mut(name) {
             // A row that repeats a key must not count more than one row does.
             Some((_, row)) if *row == self.row => return,
             Some((at, row)) => {
@@ -189,20 +199,20 @@ impl KeySurvey {
                 *at
             }
             None if is_full => {
-                let mut seen = Seen::default();
-                seen.add(text, missing);
-                self.has_untracked_columns |= is_format_sensitive(&seen.counts);
+                let mut stats = ColumnStats::default();
+                stats.add(text, missing);
+                self.has_untracked_columns |= is_format_sensitive(&stats.counts);
                 return;
             }
             None => {
-                self.places.insert(name.to_owned(), (self.names.len(), self.row));
+                self.positions.insert(name.to_owned(), (self.names.len(), self.row));
                 self.names.push(name.to_owned());
-                self.columns.push(Seen::default());
+                self.columns.push(ColumnStats::default());
                 self.names.len() - 1
             }
         };
-        if let Some(seen) = self.columns.get_mut(at) {
-            seen.add(text, missing);
+        if let Some(stats) = self.columns.get_mut(at) {
+            stats.add(text, missing);
         }
     }
 }
@@ -223,7 +233,7 @@ pub fn bad_files(table: &mut dyn Table) -> Result<Vec<(String, &'static str)>, D
             Some(Defect::Malformed(problem)) => problem,
             Some(Defect::Ragged { .. }) => "cannot be read",
             None if row.cell(1) == Cell::Missing => "is empty",
-            None if !row.is_text() => "is not UTF-8: save it as UTF-8",
+            None if !row.is_utf8() => "is not UTF-8: save it as UTF-8",
             None => continue,
         };
         let name = String::from_utf8_lossy(row.cell(0).text(&mut scratch)).into_owned();

@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::mapping::Mapping;
-use crate::source::{CsvForm, CsvTable, JsonLines};
+use crate::source::{CsvDialect, CsvTable, JsonLines};
 
 fn from_csv(text: &str) -> Findings {
-    let table = CsvTable::written(text.as_bytes(), CsvForm::default(), None);
+    let table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None);
     survey(&mut table.unwrap(), &["-99,0".to_owned()]).unwrap()
 }
 
@@ -13,7 +13,7 @@ fn from_csv(text: &str) -> Findings {
 fn inferred(cells: &[(&str, usize)]) -> String {
     let rows: String = cells.iter().map(|(cell, n)| format!("\"{cell}\",a\n").repeat(*n)).collect();
     let found = from_csv(&format!("x,y\n{rows}"));
-    match found.unclear.first() {
+    match found.ambiguous.first() {
         Some(open) => format!("open {:?}", open.setting),
         None => found.written_toml().replace("[written.\"x\"]", "").trim().replace('"', "'"),
     }
@@ -70,7 +70,10 @@ fn weak_or_contradictory_evidence_leaves_a_setting_open() {
         ("31.1.24", "date = \"D.M.YY\" and"),
         ("3-10-24", "date = \"D-M-YY\" or \"M-D-YY\" and"),
     ] {
-        assert!(from_csv(&format!("x,y\n{cell},a\n")).unclear[0].problem.contains(words), "{cell}");
+        assert!(
+            from_csv(&format!("x,y\n{cell},a\n")).ambiguous[0].problem.contains(words),
+            "{cell}"
+        );
     }
 }
 
@@ -99,19 +102,19 @@ fn other_columns_settle_a_decimal_mark_only_with_enough_evidence() {
     ] {
         let found = from_csv(&format!("{header}\n{}", rows.repeat(10)));
         let own = found.written.get("x").and_then(|format| format.decimal);
-        assert_eq!((own, !found.unclear.is_empty()), (mark, is_open), "{rows:?}");
+        assert_eq!((own, !found.ambiguous.is_empty()), (mark, is_open), "{rows:?}");
     }
     let one_comma = from_csv(&format!("x;y\n{}310;1,5\n", "2.947;1\n310;2\n".repeat(100)));
-    assert_eq!(one_comma.unclear[0].column, "x");
+    assert_eq!(one_comma.ambiguous[0].column, "x");
 }
 
 #[test]
 fn findings_survive_as_a_mapping() {
     let found = from_csv("\"height\n(\"\"m\"\")\";born\n1,5;6/15/1960\n1,6;6/16/1960\n");
     assert_eq!(found.written["height\n(\"m\")"].decimal, Some(','));
-    assert_eq!(Mapping::parse(&found.to_toml()).unwrap().written(), &found.written);
+    assert_eq!(Mapping::parse(&found.to_toml()).unwrap().column_formats(), &found.written);
     let foreign = CsvTable::new(&b"a,b\n1,x\n2,\xfc\n3,\xe4\n"[..], b',');
-    assert_eq!(survey(&mut foreign.unwrap(), &[]).unwrap().foreign, Some((2, 3)));
+    assert_eq!(survey(&mut foreign.unwrap(), &[]).unwrap().non_utf8_rows, Some((2, 3)));
     let moments = from_csv("a,b\n2024-07-01 08:00:00-04,2024-07-01T12:00:00\n");
     assert_eq!(moments.instants, ["a"]);
 }
@@ -136,7 +139,7 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
     assert!(from_json(&repeated).unwrap().written.is_empty());
     // Both spellings of a key would share one format.
     let shared = from_json(&(ph + &"{\"PH\": \"7,4\"}\n".repeat(2))).unwrap();
-    assert_eq!((shared.written.len(), shared.unclear.len()), (0, 2));
+    assert_eq!((shared.written.len(), shared.ambiguous.len()), (0, 2));
     let many: String = (0..=MAX_KEYS).map(|i| format!("{{\"{i}\": \"1.234\"}}\n")).collect();
     assert!(from_json(&many).unwrap().has_untracked_columns);
 }
@@ -144,7 +147,7 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
 #[test]
 fn other_columns_choose_the_suggested_mark_and_warn_of_possible_thousands() {
     let us = from_csv(&format!("x;y\n{}", "28,000;14.07\n".repeat(10)));
-    assert!(us.unclear[0].line.starts_with("decimal = \".\""), "{us:?}");
+    assert!(us.ambiguous[0].line.starts_with("decimal = \".\""), "{us:?}");
     let mixed = from_csv(&format!("x;y;z\n{}", "28.000;14.07;5,25\n".repeat(10)));
     assert!(mixed.outliers[0].1.contains("If it means thousands"), "{mixed:?}");
     assert_eq!(from_csv(&format!("x,y\n{}", "28.000,14.07\n".repeat(10))).outliers, []);

@@ -3,20 +3,20 @@
 //! The brief is derived from the manifest, its plan, the policy, the budget ledger and the pinned keys. Only the job's
 //! name and purpose (for a query, only the name) are text supplied by the aggregator.
 
+mod description;
 mod study;
-mod subject;
 
 use serde::Serialize;
 use tributary_dp::Adversary;
-use tributary_job::catalogue::Unshown;
+use tributary_job::catalogue::UnpublishedColumns;
 use tributary_job::spec::printable;
 use tributary_job::{Job, OperationPlan};
 
+use super::columns::{CardLookup, unshown_columns};
 use super::error::VersionError;
-use super::pins::{Pin, fingerprint_of, pin_of};
-use super::unseen::{CardFound, unshown};
-use super::{Consent, Decision, Given};
-use crate::book::{Book, JobCost, ProtectedUnit};
+use super::pins::{PinStatus, fingerprint_of, pin_status};
+use super::{ApprovalSummary, Consent, Decision};
+use crate::budget_ledger::{BudgetLedger, JobCost, ProtectedUnit};
 use crate::contribution;
 use crate::policy::{Policy, resources};
 
@@ -24,7 +24,7 @@ pub use study::{StudyBrief, StudyBudget, TermFit};
 
 /// The summary of a job for a data steward.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Brief {
+pub struct JobBrief {
     /// `job`; a study's brief says `study`.
     pub kind: &'static str,
     /// The job's hash, hex.
@@ -48,15 +48,15 @@ pub struct Brief {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub question: Vec<String>,
     /// The computation.
-    pub work: Work,
+    pub work: WorkSummary,
     /// The data that is read.
-    pub data: Data,
+    pub data: DataSummary,
     /// The privacy guarantee.
-    pub privacy: Privacy,
+    pub privacy: PrivacySummary,
     /// The effect on the privacy budget. Absent in mode `none`.
-    pub budget: Option<Budget>,
+    pub budget: Option<BudgetImpact>,
     /// The participating agencies.
-    pub roster: Vec<Member>,
+    pub roster: Vec<RosterMember>,
     /// Minimum number of agencies in a sum that can be unmasked.
     pub least_survivors: u16,
     /// Colluding agencies that the noise allows for.
@@ -68,7 +68,7 @@ pub struct Brief {
     /// The latest decision about the job.
     pub decision: Option<Decision>,
     /// The approvals given so far.
-    pub approvals: Vec<Given>,
+    pub approvals: Vec<ApprovalSummary>,
     /// The requester, if the aggregator has named one. The caller fills it in from the node's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<crate::consent::Requester>,
@@ -87,7 +87,7 @@ pub struct NamedStudy {
 
 /// The computation that a job performs.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Work {
+pub struct WorkSummary {
     /// Description of the model.
     pub model: String,
     /// Number of model parameters.
@@ -122,7 +122,7 @@ pub struct Work {
 
 /// The data that a job reads.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Data {
+pub struct DataSummary {
     /// The dataset.
     pub dataset: String,
     /// The current version of the dataset's file, or the error in determining it.
@@ -135,7 +135,7 @@ pub struct Data {
     pub columns: Vec<String>,
     /// The columns that are read but not shown on the dataset card.
     #[serde(flatten)]
-    pub unshown: Unshown,
+    pub unshown: UnpublishedColumns,
     /// Whether there is a card.
     #[serde(skip)]
     pub has_card: bool,
@@ -143,7 +143,7 @@ pub struct Data {
 
 /// The privacy guarantee of a job.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Privacy {
+pub struct PrivacySummary {
     /// The mode.
     pub mode: String,
     /// Description of who is protected against which adversary.
@@ -164,7 +164,7 @@ pub struct Privacy {
 
 /// The effect of a job on the privacy budget.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Budget {
+pub struct BudgetImpact {
     /// Epsilon committed over all jobs now.
     pub committed: f64,
     /// Epsilon committed over all jobs, including this one.
@@ -186,7 +186,7 @@ pub struct Budget {
 
 /// A member of the roster.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Member {
+pub struct RosterMember {
     /// The agency.
     pub agency: String,
     /// Fingerprint of its key in this job.
@@ -196,7 +196,7 @@ pub struct Member {
 }
 
 /// The inputs from which a brief is built.
-pub struct Sources<'a> {
+pub struct BriefInputs<'a> {
     /// This agency.
     pub agency: &'a str,
     /// The aggregator's address and the fingerprint of its pinned key.
@@ -204,7 +204,7 @@ pub struct Sources<'a> {
     /// The policy.
     pub policy: &'a Policy,
     /// The budget ledger.
-    pub book: &'a Book,
+    pub ledger: &'a BudgetLedger,
     /// The agency's decisions so far.
     pub consent: &'a Consent,
     /// Version of the dataset's file.
@@ -214,122 +214,129 @@ pub struct Sources<'a> {
     /// The current time.
     pub now: Option<time::OffsetDateTime>,
     /// The dataset's card.
-    pub card: CardFound,
+    pub card: CardLookup,
     /// The job's approvals so far.
-    pub approvals: Vec<Given>,
+    pub approvals: Vec<ApprovalSummary>,
 }
 
-impl Brief {
+impl JobBrief {
     /// Builds the brief of a job.
-    pub fn of(job: &Job, from: &Sources<'_>) -> Self {
+    pub fn new(job: &Job, inputs: &BriefInputs<'_>) -> Self {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
-        let declared = manifest.roster.iter().find(|entry| entry.agency == from.agency);
+        let declared = manifest.roster.iter().find(|entry| entry.agency == inputs.agency);
         let declared = declared.map_or(0, |entry| entry.declared_records);
-        let member = |entry: &tributary_job::RosterEntry| Member {
+        let member = |entry: &tributary_job::RosterEntry| RosterMember {
             agency: entry.agency.clone(),
             fingerprint: fingerprint_of(entry),
-            pin: match pin_of(from.consent, from.agency, entry) {
-                Pin::Own => "own".into(),
-                Pin::Pinned => "pinned".into(),
-                Pin::Unknown => "unknown".into(),
-                Pin::Other { pinned } => pinned,
+            pin: match pin_status(inputs.consent, inputs.agency, entry) {
+                PinStatus::Own => "own".into(),
+                PinStatus::Pinned => "pinned".into(),
+                PinStatus::Unknown => "unknown".into(),
+                PinStatus::Mismatch { pinned } => pinned,
             },
         };
-        let title = |hash: &String| Some(from.consent.studies.get(hash)?.title.clone());
+        let title = |hash: &String| Some(inputs.consent.studies.get(hash)?.title.clone());
         let study = |hash: &String| NamedStudy { hash: hash.clone(), title: title(hash) };
-        let card = from.card.as_ref().ok().and_then(Option::as_ref);
+        let card = inputs.card.as_ref().ok().and_then(Option::as_ref);
         Self {
             kind: "job",
             name: spec.name.clone(),
             purpose: spec.purpose().into_owned(),
-            aggregator: from.aggregator.clone(),
+            aggregator: inputs.aggregator.clone(),
             submission: printable(&manifest.nonce),
             study: spec.study.as_ref().map(study),
             project: spec.project.clone(),
-            question: spec.describe_question(),
-            work: work(job, declared, from.policy),
-            data: Data {
+            question: spec.describe_query(),
+            work: summarise_work(job, declared, inputs.policy),
+            data: DataSummary {
                 dataset: spec.dataset.clone(),
-                version: from.version.clone(),
-                rows: from.rows,
+                version: inputs.version.clone(),
+                rows: inputs.rows,
                 declared_records: declared,
-                columns: subject::columns(spec),
-                unshown: unshown(from.policy, spec, card),
+                columns: description::describe_columns(spec),
+                unshown: unshown_columns(inputs.policy, spec, card),
                 has_card: card.is_some(),
             },
-            privacy: privacy(job),
-            budget: budget(job, from),
+            privacy: summarise_privacy(job),
+            budget: budget_impact(job, inputs),
             roster: manifest.roster.iter().map(member).collect(),
             least_survivors: plan.thresholds.u_min,
             colluders: plan.thresholds.corrupt,
-            leaves: leaves(job),
-            policy: from.policy.check(job).err().map(|refusal| refusal.to_string()),
-            decision: from.consent.decisions.get(&job.hash().to_string()).cloned(),
-            approvals: from.approvals.clone(),
+            leaves: describe_disclosures(job),
+            policy: inputs.policy.check(job).err().map(|refusal| refusal.to_string()),
+            decision: inputs.consent.decisions.get(&job.hash().to_string()).cloned(),
+            approvals: inputs.approvals.clone(),
             requester: None,
-            people: from.policy.approval.people,
+            people: inputs.policy.approval.people,
             job: job.hash().to_string(),
         }
     }
 }
 
-fn work(job: &Job, declared: u64, policy: &Policy) -> Work {
+fn summarise_work(job: &Job, declared: u64, policy: &Policy) -> WorkSummary {
     let (spec, plan) = (job.spec(), job.plan());
-    Work {
-        model: subject::model(spec),
-        parameters: plan.whole().total() as u64,
+    WorkSummary {
+        model: description::describe_model(spec),
+        parameters: plan.full_layout().total() as u64,
         personal: plan.personal_names(),
         from_job: job.manifest().start.as_ref().map(|start| start.job.clone()),
         training_rounds: spec.training.rounds,
         statistics: plan.schedule.statistics,
         local_epochs: spec.training.local.map_or(0, |local| local.epochs),
         local_steps: plan.main().local_steps,
-        gate: subject::gate(spec),
-        papers: subject::papers(spec),
+        gate: description::describe_gate(spec),
+        papers: description::describe_card_texts(spec),
         memory_mib: resources::memory_mib(job, declared, policy),
-        seconds_a_round: resources::seconds_a_round(job, declared),
+        seconds_a_round: resources::seconds_per_round(job, declared),
     }
 }
 
-fn privacy(job: &Job) -> Privacy {
+fn summarise_privacy(job: &Job) -> PrivacySummary {
     let (spec, plan) = (job.spec(), job.plan());
     let against = |adversary: Adversary| {
         let guarantee = plan.privacy.as_ref()?.guarantee(adversary).ok()?;
-        Some((adversary.in_words().to_owned(), guarantee.epsilon.epsilon))
+        Some((adversary.description().to_owned(), guarantee.epsilon.epsilon))
     };
-    Privacy {
+    PrivacySummary {
         mode: spec.privacy.mode.name().to_owned(),
-        promise: spec.privacy.mode.promise().to_owned(),
-        unit: ProtectedUnit::of(spec, plan.main().version).map(|unit| unit.to_string()),
+        promise: spec.privacy.mode.guarantee().to_owned(),
+        unit: ProtectedUnit::from_job(spec, plan.main().version).map(|unit| unit.to_string()),
         delta: spec.privacy.delta,
         epsilon: Adversary::ALL.into_iter().filter_map(against).collect(),
-        remark: job.remark_on_delta(),
+        remark: job.delta_warning(),
         not_covered: spec.data.bounds_from.warning_with_remedy(),
     }
 }
 
-fn budget(job: &Job, from: &Sources<'_>) -> Option<Budget> {
+fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
     let (spec, plan, hash) = (job.spec(), job.plan(), job.hash().to_string());
     let privacy = plan.privacy.as_ref()?;
     let spare = plan.reserved_spare_attempts();
-    let cost = JobCost::of(privacy, ProtectedUnit::of(spec, plan.main().version)?, spare).ok()?;
-    let status = from.book.status(&spec.dataset)?;
-    let year = from.book.year(&spec.dataset, &hash, Some(&cost), from.now)?;
-    Some(Budget {
+    let cost =
+        JobCost::from_privacy(privacy, ProtectedUnit::from_job(spec, plan.main().version)?, spare)
+            .ok()?;
+    let status = inputs.ledger.status(&spec.dataset)?;
+    let year = inputs.ledger.yearly_spending(&spec.dataset, &hash, Some(&cost), inputs.now)?;
+    Some(BudgetImpact {
         committed: status.committed,
-        would_be: from.book.after(&spec.dataset, &hash, &cost)?,
+        would_be: inputs.ledger.epsilon_after_job(&spec.dataset, &hash, &cost)?,
         limit: status.limit,
         year: year.committed,
         year_would_be: year.would_be,
-        year_limit: from.policy.max_epsilon_per_year,
+        year_limit: inputs.policy.max_epsilon_per_year,
         delta: status.delta,
-        share: spec.query.as_ref().and_then(|_| from.book.share_of_budget(&spec.dataset, &cost)),
+        share: spec
+            .query
+            .as_ref()
+            .and_then(|_| inputs.ledger.share_of_budget(&spec.dataset, &cost)),
     })
 }
 
-fn leaves(job: &Job) -> Vec<String> {
+fn describe_disclosures(job: &Job) -> Vec<String> {
     let plan = job.plan();
-    let each = |planned: &OperationPlan| contribution::of(planned.operation).leaves(plan, planned);
+    let each = |planned: &OperationPlan| {
+        contribution::for_operation(planned.operation).describe_disclosure(plan, planned)
+    };
     let mut leaves: Vec<String> = plan.releases().map(each).collect();
     let noise = match plan.privacy {
         Some(_) => "with this node's share of noise in it",

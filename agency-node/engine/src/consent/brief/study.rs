@@ -4,11 +4,11 @@
 //! Everything else is derived from the study, the dataset's terms of use and the budget.
 
 use serde::Serialize;
-use tributary_job::catalogue::{Fit, Study, Terms, Unshown, Use, fit};
+use tributary_job::catalogue::{Fit, Study, Terms, UnpublishedColumns, UseTerm, fit};
 
-use crate::book::{Book, project_key};
-use crate::consent::unseen::CardFound;
-use crate::consent::{Decision, Given};
+use crate::budget_ledger::{BudgetLedger, project_key};
+use crate::consent::columns::CardLookup;
+use crate::consent::{ApprovalSummary, Decision};
 
 /// The brief of a study.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -28,7 +28,7 @@ pub struct StudyBrief {
     pub readable: Vec<String>,
     /// The readable columns that the dataset card does not show.
     #[serde(flatten)]
-    pub unshown: Unshown,
+    pub unshown: UnpublishedColumns,
     /// Each code of the dataset's terms, and how the purpose fits it; empty without a card.
     pub terms: Vec<TermFit>,
     /// Why the terms cannot be read, if that is so.
@@ -37,7 +37,7 @@ pub struct StudyBrief {
     /// The latest decision about the study.
     pub decision: Option<Decision>,
     /// The approvals given so far.
-    pub approvals: Vec<Given>,
+    pub approvals: Vec<ApprovalSummary>,
     /// The requester, if the aggregator has named one. The caller fills it in from the node's state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<crate::consent::Requester>,
@@ -69,16 +69,16 @@ pub struct TermFit {
 
 impl StudyBrief {
     /// Builds the brief of a study from its hex hash and contents.
-    pub fn of(
+    pub fn new(
         (hash, study): (&str, &Study),
         aggregator: [String; 2],
-        (card, book): (&CardFound, &Book),
+        (card, ledger): (&CardLookup, &BudgetLedger),
         decision: Option<Decision>,
-        (approvals, people): (Vec<Given>, u32),
+        (approvals, people): (Vec<ApprovalSummary>, u32),
     ) -> Self {
-        let key = study.charter_of().map_or_else(|| hash.to_owned(), project_key);
-        let budget = book.status(&study.dataset).map(|status| StudyBudget {
-            taken: book.committed_by_study(&study.dataset, &key).unwrap_or(0.0),
+        let key = study.charter_project().map_or_else(|| hash.to_owned(), project_key);
+        let budget = ledger.status(&study.dataset).map(|status| StudyBudget {
+            taken: ledger.committed_by_study(&study.dataset, &key).unwrap_or(0.0),
             left: status.left,
             limit: status.limit,
         });
@@ -87,7 +87,7 @@ impl StudyBrief {
         let shown =
             known.iter().flat_map(|card| &card.columns).filter(|(_, column)| !column.hidden);
         Self {
-            kind: study.word(),
+            kind: study.noun(),
             study: hash.to_owned(),
             asks: study.clone(),
             aggregator,
@@ -96,8 +96,8 @@ impl StudyBrief {
                 true => shown.map(|(name, _)| name.clone()).collect(),
                 false => study.columns.clone(),
             },
-            unshown: Unshown::of_study(study, known),
-            terms: known.map_or_else(Vec::new, |card| each_code(&card.terms, study)),
+            unshown: UnpublishedColumns::from_study(study, known),
+            terms: known.map_or_else(Vec::new, |card| fit_by_code(&card.terms, study)),
             terms_problem: card.as_ref().err().map(ToString::to_string),
             decision,
             approvals,
@@ -108,21 +108,21 @@ impl StudyBrief {
 
     /// Whether its jobs may train models, and so bring networks of their own.
     pub fn may_train(&self) -> bool {
-        !self.asks.charter && self.asks.operations.iter().any(|kind| kind.trains())
+        !self.asks.charter && self.asks.operations.iter().any(|kind| kind.is_training())
     }
 }
 
 /// Evaluates a study against each code of the terms separately.
-fn each_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
+fn fit_by_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
     let alone = |at: usize, code: &str| match at {
         0 => Terms { permission: code.to_owned(), modifiers: Vec::new() },
         // Permits everything.
         _ => Terms { permission: "NRES".to_owned(), modifiers: vec![code.to_owned()] },
     };
-    let each = |(at, Use { code, words, .. }): (usize, Use)| {
+    let each = |(at, UseTerm { code, words, .. }): (usize, UseTerm)| {
         let fit = match fit(&alone(at, &code), study) {
             Fit::Fits => "fits",
-            Fit::Person(_) => "person",
+            Fit::NeedsReview(_) => "person",
             Fit::Excluded(_) => "excluded",
         };
         TermFit { code, words, fit }

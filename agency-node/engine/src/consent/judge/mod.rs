@@ -7,17 +7,17 @@
 use time::OffsetDateTime;
 use tributary_job::{JobSpec, Operation};
 
-use super::agreed::{Agreed, Given};
+use super::approval_set::{ApprovalSet, ApprovalSummary};
+use super::columns::{CardLookup, ColumnCheck, with_derived_columns};
 use super::error::{ApprovalError, VersionError};
 use super::statement::SignedApproval;
-use super::studies::{self, Access};
-use super::unseen::{CardFound, Columns, with_made};
-use super::validity::{Kind, Lapse, Subject};
-use super::{Consent, projects, reader};
+use super::studies::{self, JobAccess};
+use super::validity::{ApprovalLapse, ApprovalSubject, SubjectKind};
+use super::{Consent, projects, review};
 use crate::policy::{self, Policy};
 
 /// A job, with the facts on which its verdict depends.
-pub struct Case<'a> {
+pub struct JobCase<'a> {
     /// This agency.
     pub agency: &'a str,
     /// The job's hash, hex.
@@ -32,25 +32,25 @@ pub struct Case<'a> {
     pub rounds: u32,
     /// Returns the account's epsilon over the last 365 days including this job, or `None` if the job is already
     /// accounted for. Called only if the policy sets a yearly bound.
-    pub year: &'a dyn Fn() -> Option<f64>,
+    pub yearly_epsilon: &'a dyn Fn() -> Option<f64>,
     /// The latest time that this node has observed. If it is `None`, nothing with an expiry time is valid.
     pub now: Option<OffsetDateTime>,
     /// Returns the dataset's current version. Called only if an approval depends on it.
     pub dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
     /// The dataset's card.
-    pub card: &'a dyn Fn() -> CardFound,
+    pub card: &'a dyn Fn() -> CardLookup,
     /// Given the ledger key of a study or project, returns its committed epsilon including this job, or `None` if the
     /// job is already accounted for. Called only for known studies and projects.
-    pub of_study: &'a dyn Fn(&str) -> Option<f64>,
+    pub study_epsilon: &'a dyn Fn(&str) -> Option<f64>,
 }
 
 /// Whether a job may run. Each string is an explanation for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// The job may run.
-    Granted(Grounds),
+    Granted(ApprovalBasis),
     /// The job needs approval.
-    Waits(String),
+    Pending(String),
     /// The job is approved, but its dataset is currently unreadable. No decision is needed.
     Unreadable(String),
     /// The job was denied, or its approval was revoked.
@@ -60,14 +60,14 @@ pub enum Verdict {
     /// The job's study is unknown or does not cover it.
     NotCovered(String),
     /// This agency has not joined the job's project, or the project does not cover the job.
-    Outside(String),
+    OutsideProject(String),
     /// The job reads a column that is hidden from it. Other parties are told that the column is missing.
-    Concealed(String),
+    HiddenColumn(String),
 }
 
 /// The basis on which a job may run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Grounds {
+pub enum ApprovalBasis {
     /// The policy asks for no approval.
     Policy,
     /// The policy's automatic bounds cover it.
@@ -96,9 +96,9 @@ pub enum Grounds {
     },
 }
 
-impl Grounds {
+impl ApprovalBasis {
     /// Returns whether the job runs within pre-approved bounds, without a review of the job itself.
-    pub fn is_unseen(&self) -> bool {
+    pub fn is_unreviewed(&self) -> bool {
         matches!(self, Self::Automatic | Self::Study { .. })
     }
 
@@ -114,7 +114,7 @@ impl Grounds {
     }
 }
 
-impl std::fmt::Display for Grounds {
+impl std::fmt::Display for ApprovalBasis {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Policy => f.write_str("the policy requires no approval"),
@@ -125,19 +125,23 @@ impl std::fmt::Display for Grounds {
             Self::Study { name, study, expires, own_networks, .. } => {
                 let short = study.get(..12).unwrap_or(study);
                 write!(f, "its study {short} is approved by {name} until {expires}")?;
-                f.write_str(if *own_networks { ", including its jobs' custom networks" } else { "" })
+                f.write_str(if *own_networks {
+                    ", including its jobs' custom networks"
+                } else {
+                    ""
+                })
             }
         }
     }
 }
 
-impl Case<'_> {
+impl JobCase<'_> {
     /// Returns the job as the subject of an individual approval. `hidden` lists its columns that the dataset card
     /// hides.
-    pub(super) fn subject(&self, hidden: Vec<String>) -> Subject<'_> {
-        Subject {
+    pub(super) fn subject(&self, hidden: Vec<String>) -> ApprovalSubject<'_> {
+        ApprovalSubject {
             agency: self.agency,
-            kind: Kind::Job,
+            kind: SubjectKind::Job,
             hash: self.job,
             dataset: &self.spec.dataset,
             now: self.now,
@@ -150,76 +154,84 @@ impl Case<'_> {
     ///
     /// # Errors
     /// Returns the first check that fails.
-    pub fn check(
+    pub fn check_approval(
         &self,
         policy: &Policy,
         consent: &Consent,
         approval: &SignedApproval,
     ) -> Result<(), ApprovalError> {
-        self.subject(self.hidden(policy, consent)).check(&policy.approval, consent, approval)
+        self.subject(self.hidden_columns(policy, consent)).check(
+            &policy.approval,
+            consent,
+            approval,
+        )
     }
 
     /// Summarises the job's approvals.
-    pub fn approvals(&self, policy: &Policy, consent: &Consent) -> Vec<Given> {
-        self.subject(self.hidden(policy, consent)).given(&policy.approval, consent)
+    pub fn approvals(&self, policy: &Policy, consent: &Consent) -> Vec<ApprovalSummary> {
+        self.subject(self.hidden_columns(policy, consent))
+            .approval_summaries(&policy.approval, consent)
     }
 
     /// Returns the dataset card, extended to hide columns that the mapping derives from hidden ones.
-    fn card_for(&self, consent: &Consent) -> CardFound {
-        with_made((self.card)(), consent.made.get(&self.spec.dataset))
+    fn effective_card(&self, consent: &Consent) -> CardLookup {
+        with_derived_columns((self.card)(), consent.derived_columns.get(&self.spec.dataset))
     }
 
     /// Columns that the job reads and that the dataset's card hides.
-    pub fn hidden(&self, policy: &Policy, consent: &Consent) -> Vec<String> {
-        let card = self.card_for(consent);
-        Columns { policy, spec: self.spec, card: &card }.names_of_hidden()
+    pub fn hidden_columns(&self, policy: &Policy, consent: &Consent) -> Vec<String> {
+        let card = self.effective_card(consent);
+        ColumnCheck { policy, spec: self.spec, card: &card }.hidden_names()
     }
 }
 
 /// Decides whether a job may run.
-pub fn judge(policy: &Policy, consent: &Consent, case: &Case<'_>) -> Verdict {
+pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict {
     let mut why = None;
     // A refusal overrides later approvals: the job has ended, or ends as soon as the daemon sees the refusal.
-    if let Some(no) = consent.refusal(case.job) {
-        return Verdict::Refused(no);
+    if let Some(refusal) = consent.refusal(case.job) {
+        return Verdict::Refused(refusal);
     }
     // The project's restrictions apply regardless of any approval.
-    if let Err(verdict) = projects::admit(&policy.approval, consent, case) {
+    if let Err(verdict) = projects::check_job(&policy.approval, consent, case) {
         return verdict;
     }
-    let (card, asks) = (case.card_for(consent), case.spec.query.is_some());
-    let columns = Columns { policy, spec: case.spec, card: &card };
+    let (card, is_query) = (case.effective_card(consent), case.spec.query.is_some());
+    let columns = ColumnCheck { policy, spec: case.spec, card: &card };
     // No approval lets a query read a hidden column, because the answer directly reveals its contents.
-    if let Some(hidden) = columns.hidden().filter(|_| asks && card.is_ok()) {
-        return Verdict::Concealed(hidden);
+    if let Some(hidden) = columns.describe_hidden().filter(|_| is_query && card.is_ok()) {
+        return Verdict::HiddenColumn(hidden);
     }
-    let Access { by_policy, by_steward } = match studies::access(policy, consent, case, columns) {
-        Ok(access) => access,
-        Err(verdict) => return verdict,
-    };
-    let (rules, subject) = (&policy.approval, case.subject(columns.names_of_hidden()));
+    let JobAccess { by_policy, by_steward } =
+        match studies::check_access(policy, consent, case, columns) {
+            Ok(access) => access,
+            Err(verdict) => return verdict,
+        };
+    let (rules, subject) = (&policy.approval, case.subject(columns.hidden_names()));
     if !rules.required && by_policy {
-        match columns.hidden() {
-            None => return Verdict::Granted(Grounds::Policy),
+        match columns.describe_hidden() {
+            None => return Verdict::Granted(ApprovalBasis::Policy),
             // A steward, if there is one, may still approve this specific job.
             Some(hidden) if subject.has_stewards(rules, consent) => {
-                let waits = subject.nobody_yet(rules, consent);
-                why = Some(Verdict::Waits(format!("{waits}; {hidden}")));
+                let waits = subject.describe_awaited_stewards(rules, consent);
+                why = Some(Verdict::Pending(format!("{waits}; {hidden}")));
             }
-            Some(hidden) => why = Some(Verdict::Concealed(hidden)),
+            Some(hidden) => why = Some(Verdict::HiddenColumn(hidden)),
         }
     }
     if consent.approvals_of(case.job).next().is_some() {
-        match subject.agreed(rules, consent, false) {
-            Ok(Agreed { names, expires, dataset_version, .. }) => {
-                return Verdict::Granted(Grounds::Steward {
+        match subject.collect_approvals(rules, consent, false) {
+            Ok(ApprovalSet { names, expires, dataset_version, .. }) => {
+                return Verdict::Granted(ApprovalBasis::Steward {
                     name: names,
                     expires,
                     dataset_version,
                 });
             }
-            Err(Lapse::Void(problem)) => why = Some(Verdict::Waits(problem)),
-            Err(Lapse::Unreadable { why: problem, .. }) => why = Some(Verdict::Unreadable(problem)),
+            Err(ApprovalLapse::Void(problem)) => why = Some(Verdict::Pending(problem)),
+            Err(ApprovalLapse::Unreadable { why: problem, .. }) => {
+                why = Some(Verdict::Unreadable(problem))
+            }
         }
     }
     match by_steward {
@@ -230,29 +242,33 @@ pub fn judge(policy: &Policy, consent: &Consent, case: &Case<'_>) -> Verdict {
     let planned = (case.releases, case.rounds);
     let automatic = |auto: &&policy::Automatic| auto.covers(case.spec, case.epsilon, planned);
     if let Some(auto) = rules.auto.as_ref().filter(automatic).filter(|_| by_policy) {
-        if let Some(objection) = reader::objection(case.spec, policy.lists_network(case.spec)) {
-            let waits = subject.nobody_yet(rules, consent);
-            return why.unwrap_or_else(|| Verdict::Waits(format!("{waits}; {objection}")));
+        if let Some(objection) =
+            review::find_review_reason(case.spec, policy.lists_network(case.spec))
+        {
+            let waits = subject.describe_awaited_stewards(rules, consent);
+            return why.unwrap_or_else(|| Verdict::Pending(format!("{waits}; {objection}")));
         }
-        if let Some(unshown) = columns.need_a_look() {
-            let waits = subject.nobody_yet(rules, consent);
-            return why.unwrap_or_else(|| match asks {
+        if let Some(unshown) = columns.review_reason() {
+            let waits = subject.describe_awaited_stewards(rules, consent);
+            return why.unwrap_or_else(|| match is_query {
                 // An honest researcher would not know of such a column.
-                true => Verdict::Concealed(unshown),
-                false => Verdict::Waits(format!("{waits}; {unshown}")),
+                true => Verdict::HiddenColumn(unshown),
+                false => Verdict::Pending(format!("{waits}; {unshown}")),
             });
         }
-        let most = auto.max_epsilon_per_year;
-        let Some(most) = most.filter(|most| (case.year)().is_some_and(|year| year > *most)) else {
-            return Verdict::Granted(Grounds::Automatic);
+        let max_epsilon = auto.max_epsilon_per_year;
+        let Some(max_epsilon) = max_epsilon
+            .filter(|max_epsilon| (case.yearly_epsilon)().is_some_and(|year| year > *max_epsilon))
+        else {
+            return Verdict::Granted(ApprovalBasis::Automatic);
         };
-        let waits = subject.nobody_yet(rules, consent);
-        why = why.or(Some(Verdict::Waits(format!(
-            "{waits}; with this job {} would spend more than epsilon {most} a year, the limit for automatic approval",
+        let waits = subject.describe_awaited_stewards(rules, consent);
+        why = why.or(Some(Verdict::Pending(format!(
+            "{waits}; with this job {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
             case.spec.dataset
         ))));
     }
-    why.unwrap_or_else(|| Verdict::Waits(subject.nobody_yet(rules, consent)))
+    why.unwrap_or_else(|| Verdict::Pending(subject.describe_awaited_stewards(rules, consent)))
 }
 
 #[cfg(test)]

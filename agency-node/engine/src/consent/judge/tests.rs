@@ -29,7 +29,7 @@ struct Scene {
     year: Option<f64>,
     version: Result<String, String>,
     /// `None` stands for a card that shows every column that the job reads.
-    card: Option<CardFound>,
+    card: Option<CardLookup>,
 }
 
 fn scene() -> Scene {
@@ -62,35 +62,35 @@ impl Scene {
         self.consent.decide("j", Decision::Approved { approval: signed });
     }
 
-    fn of(&self, job: &str, epsilon: f64) -> Verdict {
+    fn verdict_for(&self, job: &str, epsilon: f64) -> Verdict {
         let (version, year) =
             (|| self.version.clone().map_err(VersionError::Unreadable), || self.year);
-        let case = Case {
+        let case = JobCase {
             agency: "a",
             job,
             spec: &self.spec,
             releases: &self.releases,
             epsilon: Some(epsilon),
             rounds: 4,
-            year: &year,
+            yearly_epsilon: &year,
             now: self.now,
             dataset_version: &version,
             card: &|| self.card.clone().unwrap_or_else(|| Ok(Some(card_for(&self.spec)))),
-            of_study: &|_| None,
+            study_epsilon: &|_| None,
         };
         let (approval, graphs) = (self.rules.clone(), self.graphs.clone());
         let policy = Policy { approval, graphs, ..crate::fixtures::policy() };
-        judge(&policy, &self.consent, &case)
+        judge_job(&policy, &self.consent, &case)
     }
 
     fn verdict(&self) -> Verdict {
-        self.of("j", 1.0)
+        self.verdict_for("j", 1.0)
     }
 
     /// Returns the reason why the job is waiting.
     fn waits(&self) -> String {
         match self.verdict() {
-            Verdict::Waits(why) => why,
+            Verdict::Pending(why) => why,
             other => panic!("{other:?}"),
         }
     }
@@ -100,7 +100,7 @@ fn granted() -> Scene {
     let mut scene = scene();
     let signed = approval().sign(&scene.jane).unwrap();
     scene.approve(signed);
-    assert!(matches!(scene.verdict(), Verdict::Granted(Grounds::Steward { .. })));
+    assert!(matches!(scene.verdict(), Verdict::Granted(ApprovalBasis::Steward { .. })));
     scene
 }
 
@@ -113,14 +113,14 @@ fn nobodys_word_is_no_word() {
     scene.rules.stewards.clear();
     assert!(scene.waits().contains("approval.stewards"), "{}", scene.waits());
     scene.rules = Rules::not_required();
-    assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Policy));
+    assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Policy));
 }
 
 #[test]
 fn an_approved_job_under_other_parameters_is_another_job() {
     let scene = granted();
     // Changing one number in the approved job changes its hash, so the approval does not apply.
-    assert!(matches!(scene.of("k", 1.0), Verdict::Waits(_)));
+    assert!(matches!(scene.verdict_for("k", 1.0), Verdict::Pending(_)));
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn a_steward_is_asked_again_when_a_year_has_had_its_automatic_part() {
     {
         scene.rules.auto = Some(Automatic { max_epsilon_per_year: Some(most), ..automatic() });
         scene.year = year;
-        assert_eq!(scene.verdict() == Verdict::Granted(Grounds::Automatic), passes, "{most}");
+        assert_eq!(scene.verdict() == Verdict::Granted(ApprovalBasis::Automatic), passes, "{most}");
     }
     scene.year = Some(2.0);
     assert!(scene.waits().contains("more than epsilon 1.9 a year"), "{}", scene.waits());
@@ -263,8 +263,8 @@ fn a_steward_is_asked_again_when_a_year_has_had_its_automatic_part() {
 fn nobody_is_asked_only_within_every_automatic_bound() {
     let mut scene = scene();
     scene.rules.auto = Some(automatic());
-    assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Automatic));
-    assert!(matches!(scene.of("j", 1.001), Verdict::Waits(_)));
+    assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
+    assert!(matches!(scene.verdict_for("j", 1.001), Verdict::Pending(_)));
     let narrower: [fn(&mut Automatic); 5] = [
         |auto| auto.datasets = vec!["e".into()],
         |auto| auto.modes = vec![PrivacyMode::Person],
@@ -276,7 +276,7 @@ fn nobody_is_asked_only_within_every_automatic_bound() {
         let mut auto = automatic();
         narrow(&mut auto);
         scene.rules.auto = Some(auto);
-        assert!(matches!(scene.verdict(), Verdict::Waits(_)), "{:?}", scene.rules.auto);
+        assert!(matches!(scene.verdict(), Verdict::Pending(_)), "{:?}", scene.rules.auto);
     }
 }
 
@@ -284,7 +284,7 @@ fn nobody_is_asked_only_within_every_automatic_bound() {
 #[test]
 fn what_came_later_passes_without_asking_only_where_it_is_named() {
     let mut scene = scene();
-    let later = |kind: &Operation| kind.answers() || kind.compares_groups();
+    let later = |kind: &Operation| kind.is_query() || kind.compares_groups();
     for kind in Operation::ALL.into_iter().filter(later) {
         scene.releases = vec![kind];
         for (operations, passes) in [
@@ -293,7 +293,11 @@ fn what_came_later_passes_without_asking_only_where_it_is_named() {
             (Some(vec![kind]), true),
         ] {
             scene.rules.auto = Some(Automatic { operations, ..automatic() });
-            assert_eq!(scene.verdict() == Verdict::Granted(Grounds::Automatic), passes, "{kind:?}");
+            assert_eq!(
+                scene.verdict() == Verdict::Granted(ApprovalBasis::Automatic),
+                passes,
+                "{kind:?}"
+            );
         }
     }
 }
@@ -307,11 +311,11 @@ fn a_network_that_a_job_brings_passes_without_asking_only_if_it_is_listed() {
     scene.spec = JobSpec { dataset: "d".into(), ..JobSpec::from_toml(text).unwrap() };
     scene.rules.auto = Some(automatic());
     assert!(scene.waits().contains("study show"), "{}", scene.waits());
-    let hash = scene.spec.model.family().own_network().unwrap().hash();
+    let hash = scene.spec.model.family().custom_network().unwrap().hash();
     scene.graphs = Some(vec![hash]);
-    assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Automatic));
+    assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
     scene.graphs = Some(vec!["0".repeat(64)]);
-    assert!(matches!(scene.verdict(), Verdict::Waits(_)));
+    assert!(matches!(scene.verdict(), Verdict::Pending(_)));
 }
 
 /// Columns that single out one record make the sum reveal that record, whatever the network.
@@ -341,12 +345,12 @@ fn numbers_that_are_learned_without_noise_never_pass_unseen() {
     "#;
     let mut scene = scene();
     scene.spec = JobSpec::from_toml(text).unwrap();
-    scene.graphs = Some(vec![scene.spec.model.family().own_network().unwrap().hash()]);
+    scene.graphs = Some(vec![scene.spec.model.family().custom_network().unwrap().hash()]);
     let modes = vec![PrivacyMode::None, PrivacyMode::Record];
     scene.rules.auto = Some(Automatic { modes, ..automatic() });
     assert!(scene.waits().contains("study show"), "{}", scene.waits());
     scene.spec.privacy.mode = PrivacyMode::Record;
-    assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Automatic));
+    assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
     // The same holds for classification: the sign of a gradient reveals the only record that contributes to it.
     scene.spec = JobSpec::from_toml(JOB).unwrap();
     scene.spec.privacy.mode = PrivacyMode::None;
@@ -376,22 +380,22 @@ fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_doe
         scene.card = Some(Ok(None));
         assert!(scene.waits().contains("has no card"), "{}", scene.waits());
         let damaged = [("d".to_owned(), "no card".to_owned())].into();
-        scene.card = Some(studies::card_of(&damaged, "d"));
+        scene.card = Some(studies::read_card(&damaged, "d"));
         assert!(scene.waits().contains("the card of d cannot be read"), "{}", scene.waits());
         // If the policy requires no approval, a hidden column is reported to other parties as missing.
         scene.rules.required = false;
         scene.card = card(column, true);
         assert!(scene.waits().contains(&words), "{}", scene.waits());
         let stewards = std::mem::take(&mut scene.consent.stewards);
-        assert!(matches!(scene.verdict(), Verdict::Concealed(why) if why == words));
+        assert!(matches!(scene.verdict(), Verdict::HiddenColumn(why) if why == words));
         scene.consent.stewards = stewards;
         scene.card = card(column, false);
-        assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Policy));
+        assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Policy));
         for required in [true, false] {
             let mut seen = granted();
             seen.rules.required = required;
             seen.card = card(column, true);
-            assert!(matches!(seen.verdict(), Verdict::Granted(Grounds::Steward { .. })));
+            assert!(matches!(seen.verdict(), Verdict::Granted(ApprovalBasis::Steward { .. })));
             // An approval does not cover columns that were hidden after it was given.
             for (hidden, covers) in [(vec![], false), (vec![column.to_owned()], true)] {
                 let known = Approval { hidden: Some(hidden), ..approval() };
@@ -416,14 +420,14 @@ fn what_a_mapping_makes_of_a_hidden_column_is_hidden() {
     let x = card.columns.remove("x").unwrap();
     card.columns.insert("Salary".into(), ColumnCard { hidden: true, ..ColumnCard::default() });
     scene.card = Some(Ok(Some(card.clone())));
-    assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Policy));
+    assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Policy));
     let made = BTreeMap::from([("x".to_owned(), vec!["bonus".to_owned(), "salary".to_owned()])]);
-    scene.consent.made.insert("d".into(), made);
-    assert!(matches!(scene.verdict(), Verdict::Concealed(why) if why.contains("it reads x")));
+    scene.consent.derived_columns.insert("d".into(), made);
+    assert!(matches!(scene.verdict(), Verdict::HiddenColumn(why) if why.contains("it reads x")));
     // The dataset card may still make the column available explicitly.
     card.columns.insert("x".into(), x);
     scene.card = Some(Ok(Some(card)));
-    assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Policy));
+    assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Policy));
 }
 
 /// The agencies' names would appear in the documents of a model that may be distributed to anyone.
@@ -436,9 +440,13 @@ fn no_bounds_let_a_job_name_the_agency() {
     assert!(scene.waits().contains("name this agency"), "{}", scene.waits());
     // Nor may a job add unreviewed text to the model card.
     scene.spec.card = Some(CardSpec { limits: Some("none known".into()), ..CardSpec::default() });
-    assert!(scene.waits().contains("unreviewed text that speaks for this agency"), "{}", scene.waits());
+    assert!(
+        scene.waits().contains("unreviewed text that speaks for this agency"),
+        "{}",
+        scene.waits()
+    );
     scene.spec.card = Some(CardSpec::default());
-    assert_eq!(scene.verdict(), Verdict::Granted(Grounds::Automatic));
+    assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
 }
 
 /// Jane has approved the job for a week, and joe for longer or shorter.
@@ -480,7 +488,7 @@ fn an_approval_holds_whatever_becomes_of_that_by_somebody_else() {
         end(&mut scene);
         assert_eq!(grounds(&scene), "approved by jane until 2026-03-08T11:00:00Z");
         scene.consent.stewards.remove(JANE);
-        assert!(matches!(scene.verdict(), Verdict::Waits(_)));
+        assert!(matches!(scene.verdict(), Verdict::Pending(_)));
     }
     let scene = both(1, "2026-03-20T00:00:00Z");
     assert_eq!(grounds(&scene), "approved by joe until 2026-03-20T00:00:00Z");
@@ -535,7 +543,7 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
     assert!(scene.waits().contains("not signed by the registered key"), "she has a key file alone");
     let key_file = scene.consent.stewards.remove(JANE).unwrap();
     scene.consent.passkeys.insert(JANE.into(), jane.passkey.clone());
-    assert!(matches!(scene.verdict(), Verdict::Granted(Grounds::Steward { .. })));
+    assert!(matches!(scene.verdict(), Verdict::Granted(ApprovalBasis::Steward { .. })));
     scene.version = Ok("v2".into());
     assert!(scene.waits().contains("has changed"));
     scene.approve(SignedApproval {
@@ -556,5 +564,5 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
     let joe = Authenticator::new(ORIGIN);
     scene.consent.passkeys.insert("joe".into(), joe.passkey.clone());
     scene.approve(joe.approve(&by_joe));
-    assert!(matches!(scene.verdict(), Verdict::Granted(Grounds::Steward { .. })));
+    assert!(matches!(scene.verdict(), Verdict::Granted(ApprovalBasis::Steward { .. })));
 }

@@ -1,21 +1,21 @@
 //! Decides the status of a study at this agency and whether it covers a job. Also applies a dataset's terms of use to
 //! jobs without a study.
 //!
-//! These functions are pure, like their caller [`judge`](super::judge::judge). `tributary_job` defines the meaning of
-//! the terms' codes.
+//! These functions are pure, like their caller [`judge`](super::judge::judge_job). `tributary_job` defines the meaning
+//! of the terms' codes.
 
 use std::collections::BTreeMap;
 
 use time::{Duration, OffsetDateTime};
 use tributary_job::catalogue::{DatasetCard, Fit, Study, Terms, fit};
 
-use super::agreed::{Agreed, Given};
+use super::approval_set::{ApprovalSet, ApprovalSummary};
+use super::columns::{CardLookup, ColumnCheck};
 use super::error::{ApprovalError, UnreadableCard, VersionError};
-use super::judge::{Case, Grounds, Verdict};
+use super::judge::{ApprovalBasis, JobCase, Verdict};
 use super::statement::{SignedApproval, parse_time};
-use super::unseen::{CardFound, Columns};
-use super::validity::{ANY_VERSION, Kind, Lapse, Subject};
-use super::{Consent, projects, reader};
+use super::validity::{ANY_VERSION, ApprovalLapse, ApprovalSubject, SubjectKind};
+use super::{Consent, projects, review};
 use crate::policy::{self, Policy, TermsRule};
 
 /// The terms of use on a dataset's card, or `None` if it has no card.
@@ -31,19 +31,19 @@ pub struct StudyCase<'a> {
     pub study: &'a Study,
     /// Terms of its dataset.
     pub terms: &'a CardTerms,
-    /// As [`Case::now`].
+    /// As [`JobCase::now`].
     pub now: Option<OffsetDateTime>,
-    /// As [`Case::dataset_version`].
+    /// As [`JobCase::dataset_version`].
     pub dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
     /// Whether to count only approvals that cover custom networks.
     pub with_networks: bool,
 }
 
 impl StudyCase<'_> {
-    fn subject(&self) -> Subject<'_> {
-        Subject {
+    fn subject(&self) -> ApprovalSubject<'_> {
+        ApprovalSubject {
             agency: self.agency,
-            kind: if self.study.charter { Kind::Project } else { Kind::Study },
+            kind: if self.study.charter { SubjectKind::Project } else { SubjectKind::Study },
             hash: self.hash,
             dataset: &self.study.dataset,
             now: self.now,
@@ -52,11 +52,11 @@ impl StudyCase<'_> {
         }
     }
 
-    /// As [`Case::check`].
+    /// As [`JobCase::check_approval`].
     ///
     /// # Errors
-    /// As [`Case::check`].
-    pub fn check(
+    /// As [`JobCase::check_approval`].
+    pub fn check_approval(
         &self,
         policy: &policy::Approval,
         consent: &Consent,
@@ -66,23 +66,23 @@ impl StudyCase<'_> {
     }
 
     /// Summarises the study's approvals.
-    pub fn approvals(&self, policy: &policy::Approval, consent: &Consent) -> Vec<Given> {
-        self.subject().given(policy, consent)
+    pub fn approvals(&self, policy: &policy::Approval, consent: &Consent) -> Vec<ApprovalSummary> {
+        self.subject().approval_summaries(policy, consent)
     }
 }
 
 /// The status of a study. Each string is an explanation for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum StudyStatus {
     /// The study's jobs may run.
     Approved {
         /// The stewards' approval, or the policy if it requires none.
-        grounds: Grounds,
+        grounds: ApprovalBasis,
         /// The expiry of the approval or the end of the study, whichever is earlier.
         until: OffsetDateTime,
     },
     /// The study needs approval.
-    Waits(String),
+    Pending(String),
     /// The study is approved, but its jobs wait until the dataset is readable. No decision is needed.
     Unreadable {
         /// Why it cannot be read.
@@ -95,79 +95,88 @@ pub enum Standing {
     /// The dataset's terms of use exclude the study's purpose.
     Excluded(String),
     /// The study's last day has passed.
-    Over(String),
+    Expired(String),
 }
 
 /// The ways in which a job may be authorised when neither its study nor the terms of use refuse it.
-pub(super) struct Access {
+pub(super) struct JobAccess {
     /// Whether the policy alone may let the job pass.
     pub(super) by_policy: bool,
     /// The basis on which the study's approval authorises the job, or the verdict with which the job waits.
-    pub(super) by_steward: Option<Result<Grounds, Verdict>>,
+    pub(super) by_steward: Option<Result<ApprovalBasis, Verdict>>,
 }
 
 /// Reads the terms on a dataset's card. `cards` has the published ones, canonical text by dataset.
 ///
 /// # Errors
 /// If the card cannot be read.
-pub fn terms_of(cards: &BTreeMap<String, String>, dataset: &str) -> CardTerms {
-    Ok(card_of(cards, dataset)?.map(|card| card.terms))
+pub fn read_terms(cards: &BTreeMap<String, String>, dataset: &str) -> CardTerms {
+    Ok(read_card(cards, dataset)?.map(|card| card.terms))
 }
 
-/// Reads a dataset's card, as [`terms_of`] does.
+/// Reads a dataset's card, as [`read_terms`] does.
 ///
 /// # Errors
 /// If it cannot be read.
-pub fn card_of(cards: &BTreeMap<String, String>, dataset: &str) -> CardFound {
+pub fn read_card(cards: &BTreeMap<String, String>, dataset: &str) -> CardLookup {
     let card = cards.get(dataset).map(|text| DatasetCard::from_canonical(text)).transpose();
     card.map_err(|problem| UnreadableCard { dataset: dataset.to_owned(), problem })
 }
 
 /// The moment at which a study's last day is over, in UTC.
-pub fn end_of(study: &Study) -> Option<OffsetDateTime> {
+pub fn study_end(study: &Study) -> Option<OffsetDateTime> {
     parse_time(&format!("{}T00:00:00Z", study.until))?.checked_add(Duration::DAY)
 }
 
 /// Determines the status of a study.
-pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'_>) -> Standing {
+pub fn study_status(
+    policy: &policy::Approval,
+    consent: &Consent,
+    case: &StudyCase<'_>,
+) -> StudyStatus {
     let study = case.study;
-    if let Some(no) = consent.refused(case.hash) {
-        return Standing::Refused(no);
+    if let Some(refusal) = consent.effective_refusal(case.hash) {
+        return StudyStatus::Refused(refusal);
     }
-    let Some(end) = end_of(study).filter(|end| case.now.is_some_and(|now| now < *end)) else {
-        return Standing::Over(format!("its last day was {}", study.until));
+    let Some(end) = study_end(study).filter(|end| case.now.is_some_and(|now| now < *end)) else {
+        return StudyStatus::Expired(format!("its last day was {}", study.until));
     };
     // Terms of use apply to the work within a project, not to its charter.
-    let fit = if study.charter { Fit::Fits } else { fits(case.terms, study) };
+    let fit = if study.charter { Fit::Fits } else { fit_to_terms(case.terms, study) };
     if let Fit::Excluded(codes) = &fit {
         let codes = codes.join("; ");
-        return Standing::Excluded(format!("the terms of {} exclude it: {codes}", study.dataset));
+        return StudyStatus::Excluded(format!(
+            "the terms of {} exclude it: {codes}",
+            study.dataset
+        ));
     }
-    if let Some(standing) = projects::against(policy, consent, case) {
+    if let Some(standing) = projects::study_restriction(policy, consent, case) {
         return standing;
     }
     // Requiring projects would be pointless if the node joined each one automatically.
-    let asks_nobody = !(policy.required || study.charter && policy.project_required);
+    let needs_no_approval = !(policy.required || study.charter && policy.project_required);
     let was_refused = consent.refusal(case.hash).is_some();
     let until = |expires: &str| parse_time(expires).map_or(end, |expires| expires.min(end));
-    match case.subject().agreed(policy, consent, case.with_networks) {
-        Ok(Agreed { names, expires, dataset_version, own_networks }) => Standing::Approved {
-            until: until(&expires),
-            grounds: Grounds::Study {
-                name: names,
-                study: case.hash.to_owned(),
-                expires,
-                dataset_version: Some(dataset_version).filter(|version| version != ANY_VERSION),
-                own_networks,
-            },
-        },
-        // The study's jobs need no approval either.
-        Err(_) if asks_nobody && fit == Fit::Fits && !was_refused => {
-            Standing::Approved { grounds: Grounds::Policy, until: end }
+    match case.subject().collect_approvals(policy, consent, case.with_networks) {
+        Ok(ApprovalSet { names, expires, dataset_version, own_networks }) => {
+            StudyStatus::Approved {
+                until: until(&expires),
+                grounds: ApprovalBasis::Study {
+                    name: names,
+                    study: case.hash.to_owned(),
+                    expires,
+                    dataset_version: Some(dataset_version).filter(|version| version != ANY_VERSION),
+                    own_networks,
+                },
+            }
         }
-        Err(Lapse::Void(why)) => Standing::Waits(consent.with_refusal(case.hash, why)),
-        Err(Lapse::Unreadable { why, expires }) => {
-            Standing::Unreadable { why, until: until(&expires) }
+        // The study's jobs need no approval either.
+        Err(_) if needs_no_approval && fit == Fit::Fits && !was_refused => {
+            StudyStatus::Approved { grounds: ApprovalBasis::Policy, until: end }
+        }
+        Err(ApprovalLapse::Void(why)) => StudyStatus::Pending(consent.with_refusal(case.hash, why)),
+        Err(ApprovalLapse::Unreadable { why, expires }) => {
+            StudyStatus::Unreadable { why, until: until(&expires) }
         }
     }
 }
@@ -176,12 +185,12 @@ pub fn standing(policy: &policy::Approval, consent: &Consent, case: &StudyCase<'
 ///
 /// # Errors
 /// Returns the verdict if the job is refused regardless of the policy and of its own approvals.
-pub(super) fn access(
+pub(super) fn check_access(
     policy: &Policy,
     consent: &Consent,
-    case: &Case<'_>,
-    columns: Columns<'_>,
-) -> Result<Access, Verdict> {
+    case: &JobCase<'_>,
+    columns: ColumnCheck<'_>,
+) -> Result<JobAccess, Verdict> {
     let dataset = &case.spec.dataset;
     let terms = match columns.card {
         Ok(card) => Ok(card.as_ref().map(|card| card.terms.clone())),
@@ -189,11 +198,11 @@ pub(super) fn access(
     };
     let Some(hash) = &case.spec.study else {
         let why = match policy.terms {
-            TermsRule::Enforce => restricted(&terms, dataset),
+            TermsRule::Enforce => terms_restriction(&terms, dataset),
             TermsRule::Advise => None,
         };
-        let (by_policy, by_steward) = (why.is_none(), why.map(|why| Err(Verdict::Waits(why))));
-        return Ok(Access { by_policy, by_steward });
+        let (by_policy, by_steward) = (why.is_none(), why.map(|why| Err(Verdict::Pending(why))));
+        return Ok(JobAccess { by_policy, by_steward });
     };
     let short = hash.get(..12).unwrap_or(hash);
     let study = consent.studies.get(hash).ok_or_else(|| {
@@ -217,34 +226,37 @@ pub(super) fn access(
     let of = |with_networks| {
         let (agency, terms) = (case.agency, &terms);
         let of = StudyCase { agency, hash, study, terms, now, dataset_version, with_networks };
-        standing(&policy.approval, consent, &of)
+        study_status(&policy.approval, consent, &of)
     };
     // One steward may have approved the study with custom networks, and another for longer without them.
-    let networks = case.spec.model.family().own_network().map(|_| of(true));
-    let stands = networks.filter(|stands| matches!(stands, Standing::Approved { .. }));
-    let by_steward = match stands.unwrap_or_else(|| of(false)) {
-        Standing::Approved { grounds, .. } => {
+    let networks = case.spec.model.family().custom_network().map(|_| of(true));
+    let status = networks.filter(|status| matches!(status, StudyStatus::Approved { .. }));
+    let by_steward = match status.unwrap_or_else(|| of(false)) {
+        StudyStatus::Approved { grounds, .. } => {
             let beyond = match grounds {
-                Grounds::Study { own_networks, .. } => {
-                    let objection = reader::objection(case.spec, own_networks);
+                ApprovalBasis::Study { own_networks, .. } => {
+                    let objection = review::find_review_reason(case.spec, own_networks);
                     let objection = objection.map(|objection| objection.to_string());
-                    objection.or_else(|| columns.beyond(study))
+                    objection.or_else(|| columns.describe_uncovered(study))
                 }
-                _ => columns.hidden().or_else(|| columns.beside(study)),
+                _ => columns.describe_hidden().or_else(|| columns.describe_outside_study(study)),
             };
             let waits = beyond.map(|beyond| {
-                let waits = case.subject(Vec::new()).nobody_yet(&policy.approval, consent);
-                Verdict::Waits(format!(
+                let waits =
+                    case.subject(Vec::new()).describe_awaited_stewards(&policy.approval, consent);
+                Verdict::Pending(format!(
                     "{waits}; {beyond}, so that its study {short} does not cover it"
                 ))
             });
             waits.map_or(Ok(grounds), Err)
         }
-        Standing::Waits(why) => Err(Verdict::Waits(format!("study {short}: {why}"))),
-        Standing::Unreadable { why, .. } => Err(Verdict::Unreadable(why)),
-        Standing::Refused(why) => return Err(Verdict::Refused(format!("study {short}: {why}"))),
-        Standing::Excluded(why) => return Err(Verdict::Excluded(format!("study {short}: {why}"))),
-        Standing::Over(why) => return not_covered(format!("is over: {why}")),
+        StudyStatus::Pending(why) => Err(Verdict::Pending(format!("study {short}: {why}"))),
+        StudyStatus::Unreadable { why, .. } => Err(Verdict::Unreadable(why)),
+        StudyStatus::Refused(why) => return Err(Verdict::Refused(format!("study {short}: {why}"))),
+        StudyStatus::Excluded(why) => {
+            return Err(Verdict::Excluded(format!("study {short}: {why}")));
+        }
+        StudyStatus::Expired(why) => return not_covered(format!("is over: {why}")),
     };
     if let Some(kind) = case.releases.iter().find(|kind| !study.operations.contains(kind)) {
         return not_covered(format!("does not cover {}", kind.name()));
@@ -253,7 +265,7 @@ pub(super) fn access(
         let why = "has an epsilon limit, which a job without differential privacy cannot meet";
         return not_covered(why.to_owned());
     }
-    let committed = (case.of_study)(hash);
+    let committed = (case.study_epsilon)(hash);
     if let Some(committed) = committed.filter(|committed| *committed > study.epsilon) {
         return not_covered(format!(
             "may spend epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
@@ -262,29 +274,30 @@ pub(super) fn access(
     }
     // Only explicit approvals can override a refusal of the study.
     let is_refused = by_steward.is_err() && consent.refusal(hash).is_some();
-    let by_policy =
-        !is_refused && fits(&terms, study) == Fit::Fits && columns.beside(study).is_none();
-    Ok(Access { by_policy, by_steward: Some(by_steward) })
+    let by_policy = !is_refused
+        && fit_to_terms(&terms, study) == Fit::Fits
+        && columns.describe_outside_study(study).is_none();
+    Ok(JobAccess { by_policy, by_steward: Some(by_steward) })
 }
 
 /// Evaluates a study against the terms of use. Unreadable terms require a steward's review.
-fn fits(terms: &CardTerms, study: &Study) -> Fit {
+fn fit_to_terms(terms: &CardTerms, study: &Study) -> Fit {
     match terms {
         Ok(Some(terms)) => fit(terms, study),
         Ok(None) => Fit::Fits,
-        Err(problem) => Fit::Person(vec![problem.to_string()]),
+        Err(problem) => Fit::NeedsReview(vec![problem.to_string()]),
     }
 }
 
 /// Returns the reason why the terms of use require a steward to approve a job without a study, or `None` if they impose
 /// no restriction.
-fn restricted(terms: &CardTerms, dataset: &str) -> Option<String> {
+fn terms_restriction(terms: &CardTerms, dataset: &str) -> Option<String> {
     let terms = match terms {
         Ok(terms) => terms.as_ref()?,
         Err(problem) => return Some(problem.to_string()),
     };
     let free = terms.modifiers.is_empty() && ["NRES", "GRU"].contains(&terms.permission.as_str());
-    let words = terms.words();
+    let words = terms.describe();
     (!free).then(|| {
         format!(
             "{dataset} may be used only on these terms: {words}. The researcher can name a study that fits them, or \

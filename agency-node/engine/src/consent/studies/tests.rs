@@ -1,7 +1,7 @@
 //! Tests which jobs may run with and without a study, for each way in which the two cases differ.
 
 use tributary_job::card::CardSpec;
-use tributary_job::catalogue::Asked;
+use tributary_job::catalogue::StudyRequester;
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobSpec, Operation};
 use tributary_secagg::Identity;
@@ -31,7 +31,7 @@ struct Scene {
 fn study() -> Study {
     let text = "title = \"Delays\"\npurpose = \"Find out when they begin.\"\ndataset = \"d\"\n\
                 operations = [\"statistics\", \"training\"]\nepsilon = 1.0\nuntil = \"2026-06-30\"\n";
-    let asked = Asked { by: "researcher/ada".into(), on: "2026-01-01".into() };
+    let asked = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
     Study::from_toml(text, asked).unwrap()
 }
 
@@ -77,7 +77,7 @@ impl Scene {
     fn approved() -> Self {
         let mut scene = scene();
         scene.approve(STUDY, ("d", "v1"));
-        assert!(matches!(scene.verdict(), Verdict::Granted(Grounds::Study { .. })));
+        assert!(matches!(scene.verdict(), Verdict::Granted(ApprovalBasis::Study { .. })));
         scene
     }
 
@@ -89,31 +89,31 @@ impl Scene {
     }
 
     fn verdict(&self) -> Verdict {
-        let case = Case {
+        let case = JobCase {
             agency: "a",
             job: "j",
             spec: &self.spec,
             releases: &[Operation::Statistics, Operation::Training],
             epsilon: Some(0.5),
             rounds: 4,
-            year: &|| None,
+            yearly_epsilon: &|| None,
             now: parse_time(self.now),
             dataset_version: &|| Ok(self.version.to_owned()),
             card: &|| self.card(),
-            of_study: &|_| self.committed,
+            study_epsilon: &|_| self.committed,
         };
-        judge(&self.policy, &self.consent, &case)
+        judge_job(&self.policy, &self.consent, &case)
     }
 
     /// The card that has these terms, and shows what the job reads.
-    fn card(&self) -> CardFound {
+    fn card(&self) -> CardLookup {
         let terms = self.terms.clone()?;
         let card = self.shown.map_or_else(|| card_for(&self.spec), card_with);
         Ok(terms.map(|terms| DatasetCard { terms, ..card }))
     }
 
     /// Returns the status of the study itself.
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> StudyStatus {
         let case = StudyCase {
             agency: "a",
             hash: STUDY,
@@ -123,25 +123,25 @@ impl Scene {
             dataset_version: &|| Ok(self.version.to_owned()),
             with_networks: false,
         };
-        standing(&self.policy.approval, &self.consent, &case)
+        study_status(&self.policy.approval, &self.consent, &case)
     }
 
     /// The verdict in a word, and its reason.
-    fn says(&self) -> (&'static str, String) {
+    fn verdict_summary(&self) -> (&'static str, String) {
         match self.verdict() {
             Verdict::Granted(grounds) => ("granted", grounds.to_string()),
-            Verdict::Waits(why) => ("waits", why),
+            Verdict::Pending(why) => ("waits", why),
             Verdict::Unreadable(why) => ("unreadable", why),
             Verdict::Refused(why) => ("refused", why),
             Verdict::Excluded(why) => ("excluded", why),
             Verdict::NotCovered(why) => ("not covered", why),
-            Verdict::Outside(why) => ("outside", why),
-            Verdict::Concealed(why) => ("concealed", why),
+            Verdict::OutsideProject(why) => ("outside", why),
+            Verdict::HiddenColumn(why) => ("concealed", why),
         }
     }
 
     fn expect(&self, word: &str, part: &str) {
-        let (verdict, why) = self.says();
+        let (verdict, why) = self.verdict_summary();
         assert!(verdict == word && why.contains(part), "{word}, {part:?}: {verdict}: {why}");
     }
 }
@@ -259,7 +259,7 @@ fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     scene.expect("granted", "requires no approval");
     scene.consent.decide(STUDY, Decision::Denied { by, at, reason, message: None });
     scene.approve(STUDY, ("d", "v1"));
-    assert!(matches!(scene.standing(), Standing::Waits(why) if why.contains("not this year")));
+    assert!(matches!(scene.standing(), StudyStatus::Pending(why) if why.contains("not this year")));
     scene.expect("waits", "not this year");
     let janes = scene.consent.approvals_of(STUDY).next().unwrap().read().unwrap();
     let joes = Approval { steward: "joe".into(), ..janes }.sign(&joe).unwrap();
@@ -300,18 +300,18 @@ fn the_policy_alone_lets_pass_what_fits_the_terms() {
     for (permission, modifiers, with, without) in rows {
         let mut scene = Scene::unasked();
         scene.terms = terms(permission, modifiers);
-        assert_eq!(scene.says().0, with, "{permission} {modifiers:?} with a study");
+        assert_eq!(scene.verdict_summary().0, with, "{permission} {modifiers:?} with a study");
         scene.spec.study = None;
-        assert_eq!(scene.says().0, without, "{permission} {modifiers:?} without one");
+        assert_eq!(scene.verdict_summary().0, without, "{permission} {modifiers:?} without one");
         scene.policy.terms = TermsRule::Advise;
         scene.expect("granted", "requires no approval");
     }
-    let damaged = terms_of(&[("d".to_owned(), "no card".to_owned())].into(), "d");
+    let damaged = read_terms(&[("d".to_owned(), "no card".to_owned())].into(), "d");
     for (terms, word) in [(Ok(None), "granted"), (damaged, "waits")] {
         for study in [Some(STUDY.to_owned()), None] {
             let mut scene = Scene { terms: terms.clone(), ..Scene::unasked() };
             scene.spec.study = study;
-            assert_eq!(scene.says().0, word, "{terms:?}");
+            assert_eq!(scene.verdict_summary().0, word, "{terms:?}");
         }
     }
 }
@@ -320,7 +320,10 @@ fn the_policy_alone_lets_pass_what_fits_the_terms() {
 fn a_job_without_a_study_on_restricted_data_needs_its_own_approval() {
     let mut scene = Scene::unasked();
     scene.spec.study = None;
-    scene.expect("waits", "can name a study that fits them, or a data steward can approve this job individually");
+    scene.expect(
+        "waits",
+        "can name a study that fits them, or a data steward can approve this job individually",
+    );
     scene.policy.approval.stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
     // A study's approval does not count as an approval of the job.
     scene.approve(STUDY, ("d", "v1"));
@@ -336,9 +339,9 @@ fn a_study_needs_no_steward_where_its_jobs_need_none() {
         let mut scene = Scene::unasked();
         scene.terms = terms("GRU", &modifiers);
         let stands = scene.standing();
-        assert_eq!(matches!(stands, Standing::Waits(_)), waits, "{stands:?}");
-        let policy = Grounds::Policy;
-        let approved = matches!(stands, Standing::Approved { grounds, .. } if grounds == policy);
+        assert_eq!(matches!(stands, StudyStatus::Pending(_)), waits, "{stands:?}");
+        let policy = ApprovalBasis::Policy;
+        let approved = matches!(stands, StudyStatus::Approved { grounds, .. } if grounds == policy);
         assert_eq!(approved, !waits);
     }
 }
@@ -347,7 +350,7 @@ fn a_study_needs_no_steward_where_its_jobs_need_none() {
 fn an_approval_ends_with_its_study() {
     let mut scene = Scene::approved();
     let until = |scene: &Scene| match scene.standing() {
-        Standing::Approved { until, .. } => until,
+        StudyStatus::Approved { until, .. } => until,
         other => panic!("{other:?}"),
     };
     assert_eq!(Some(until(&scene)), parse_time("2026-04-01T00:00:00Z"));
@@ -364,7 +367,7 @@ fn a_study_that_names_its_columns_covers_these_alone() {
     for make in [Scene::approved, Scene::unasked] {
         let mut scene = make();
         named(&mut scene, &["Y", "x "]);
-        assert_eq!(scene.says().0, "granted");
+        assert_eq!(scene.verdict_summary().0, "granted");
         named(&mut scene, &["y"]);
         scene.expect("waits", "it reads x, which its study does not name");
     }

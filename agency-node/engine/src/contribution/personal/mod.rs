@@ -8,7 +8,7 @@ use tributary_job::{ModelState, OperationPlan};
 use super::ContributionError;
 
 /// Merges the shared parameters with the agency's personalised ones.
-pub(super) fn whole<'a>(
+pub(super) fn merge_parameters<'a>(
     operation: &OperationPlan,
     state: &'a ModelState,
     own: Option<&[f32]>,
@@ -19,12 +19,12 @@ pub(super) fn whole<'a>(
 }
 
 /// Splits trained parameters into the shared part and the personalised part, if there is one.
-pub(super) fn part(
+pub(super) fn split_parameters(
     operation: &OperationPlan,
     trained: Vec<f32>,
 ) -> Result<(Vec<f32>, Option<Vec<f32>>), ContributionError> {
     let Some(personal) = &operation.personal else { return Ok((trained, None)) };
-    let parts = personal.part(&trained);
+    let parts = personal.split(&trained);
     let (shared, own) = parts.ok_or(ContributionError::ModelLength)?;
     Ok((shared, Some(own)))
 }

@@ -8,7 +8,7 @@ use tributary_job::{Job, Operation, OperationPlan};
 use tributary_training::ReferenceTrainer;
 use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 
-use super::super::make;
+use super::super::compute_lanes;
 use crate::fixtures::{Federation, job_without_noise};
 
 /// A job with a shared hidden layer of width 3, a personalised last layer, two epochs and batches of two.
@@ -47,9 +47,16 @@ fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
     let mut sizes = Vec::new();
     for own in [personal.own().initial_parameters(0), vec![0.0; 4], vec![-3.0, 5.0, 0.5, 2.0]] {
         let seeded = || SecretRng::danger_deterministic([3; 32]);
-        let made =
-            make((&operation, 0), &data, &mut trainer, &state, Some(&own), None, &mut seeded())
-                .unwrap();
+        let made = compute_lanes(
+            (&operation, 0),
+            &data,
+            &mut trainer,
+            &state,
+            Some(&own),
+            None,
+            &mut seeded(),
+        )
+        .unwrap();
         // Recompute it manually: the personalised tensors affect the vector only through the update of the shared
         // ones.
         let mut rng = seeded();
@@ -64,7 +71,7 @@ fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
         let source = [Source { dataset: &data, rows: &rows }];
         let before = personal.join(&state.parameters, &own).unwrap();
         let after = train(&mut trainer, &source, &state.normalisation, before, &settings).unwrap();
-        let (shared, kept) = personal.part(&after).unwrap();
+        let (shared, kept) = personal.split(&after).unwrap();
         let change = state.parameters.iter().zip(&shared);
         let change: Vec<f64> = change.map(|(a, b)| f64::from(*a) - f64::from(*b)).collect();
         let mut clipped = vec![0.0; change.len()];
@@ -83,12 +90,14 @@ fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
 #[test]
 fn an_evaluation_is_of_the_agencys_own_model() {
     let Silo { job, data, mut trainer } = silo();
-    let (operation, state) = (job.plan().of(Operation::Evaluation).unwrap(), job.initial_state());
+    let (operation, state) =
+        (job.plan().for_operation(Operation::Evaluation).unwrap(), job.initial_state());
     let mut bins = |bias: f32| {
         let mut rng = SecretRng::danger_deterministic([4; 32]);
         let own = [0.0, 0.0, 0.0, bias];
         let made =
-            make((operation, 0), &data, &mut trainer, &state, Some(&own), None, &mut rng).unwrap();
+            compute_lanes((operation, 0), &data, &mut trainer, &state, Some(&own), None, &mut rng)
+                .unwrap();
         assert_eq!(made.client_state, None, "it measures and changes nothing");
         let sum = operation.from_lanes(&made.lanes);
         // Without the loss at the end.
@@ -111,12 +120,14 @@ fn a_model_that_diverges_leaves_the_own_tensors_as_they_were() {
     let local = LocalSpec { learning_rate: f32::MAX, momentum: 0.9, ..local };
     let diverging = OperationPlan { local: Some(local), ..plan.main().clone() };
     let made =
-        make((&diverging, 0), &data, &mut trainer, &state, Some(&own), None, &mut rng).unwrap();
+        compute_lanes((&diverging, 0), &data, &mut trainer, &state, Some(&own), None, &mut rng)
+            .unwrap();
     assert_eq!((made.client_state, made.non_finite), (None, 1));
     assert_eq!(diverging.from_lanes(&made.lanes), vec![0; 6]);
     // Training is impossible without the complete personalised tensors.
     for missing in [None, Some(&own[1..])] {
-        let made = make((plan.main(), 0), &data, &mut trainer, &state, missing, None, &mut rng);
+        let made =
+            compute_lanes((plan.main(), 0), &data, &mut trainer, &state, missing, None, &mut rng);
         assert!(matches!(made, Err(crate::ContributionError::MissingPersonalTensors)));
     }
 }

@@ -7,7 +7,7 @@ use tributary_job::{ModelState, OperationPlan};
 use super::ContributionError;
 
 /// The control variates that a round starts from, and its steps.
-pub(super) struct Variates<'a> {
+pub(super) struct ControlVariates<'a> {
     /// The shared control variate c, from the state.
     shared: &'a [f32],
     /// The agency's control variate c_i.
@@ -18,9 +18,9 @@ pub(super) struct Variates<'a> {
     distance: f64,
 }
 
-impl<'a> Variates<'a> {
+impl<'a> ControlVariates<'a> {
     /// Returns the control variates of a zero-based training round, or `None` if the plan does not use SCAFFOLD.
-    pub(super) fn of(
+    pub(super) fn for_round(
         operation: &OperationPlan,
         round: u32,
         state: &'a ModelState,
@@ -48,13 +48,13 @@ impl<'a> Variates<'a> {
 
     /// The change `x - y` of an agency without a record to learn from: its gradient is zero, its steps
     /// are the correction alone.
-    pub(super) fn without_records(&self) -> Vec<f64> {
+    pub(super) fn update_without_records(&self) -> Vec<f64> {
         self.shift().iter().map(|shift| self.distance * shift).collect()
     }
 
     /// Returns the c_i that applies once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (line 12,
     /// option II). It uses the quantised `x - y`, so that rounding and clipping keep the mean of all c_i equal to c.
-    pub(super) fn moved(&self, change: &[i64], scale: f64) -> Vec<f32> {
+    pub(super) fn updated_variate(&self, change: &[i64], scale: f64) -> Vec<f32> {
         let divisor = scale * self.distance;
         let moved = |((c, own), units): ((&f32, &f32), &i64)| {
             (f64::from(*own) - f64::from(*c) + *units as f64 / divisor) as f32

@@ -6,7 +6,7 @@ use tributary_dp::SecretRng;
 use tributary_job::{Job, ModelState};
 use tributary_training::{ReferenceTrainer, Trainer};
 
-use super::super::{ContributionError, make};
+use super::super::{ContributionError, compute_lanes};
 use crate::fixtures::{Federation, job_without_noise};
 
 /// The probability of y rises with x at every agency, but around different values of x.
@@ -68,8 +68,15 @@ impl Silos {
         for i in survivors {
             let (data, own) = (&self.data[*i], self.own[*i].as_deref());
             let trainer = self.trainer.as_mut();
-            let made =
-                make((operation, round), data, trainer, &self.state, own, None, &mut self.rng);
+            let made = compute_lanes(
+                (operation, round),
+                data,
+                trainer,
+                &self.state,
+                own,
+                None,
+                &mut self.rng,
+            );
             let made = made.unwrap();
             let values = operation.from_lanes(&made.lanes);
             sum.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
@@ -80,7 +87,7 @@ impl Silos {
     }
 
     /// How far c is from the mean of all c_i.
-    fn apart(&self) -> f32 {
+    fn variate_gap(&self) -> f32 {
         let shared = self.state.control.as_ref().unwrap();
         let mean = |j: usize| {
             let all = self.own.iter().map(|own| own.as_ref().unwrap()[j]);
@@ -145,7 +152,7 @@ fn the_shared_control_variate_is_the_mean_of_the_agencies() {
         let lost = [round % 7, round % 3 + 2];
         let survivors: Vec<usize> = (0..5).filter(|i| !lost.contains(i)).collect();
         silos.round(&survivors);
-        assert!(silos.apart() < 1e-5, "round {round}: {}", silos.apart());
+        assert!(silos.variate_gap() < 1e-5, "round {round}: {}", silos.variate_gap());
         moved = moved.max(silos.state.control.as_ref().unwrap()[0].abs());
     }
     assert!(moved > 0.01, "it never moved");
@@ -189,8 +196,9 @@ fn a_round_without_control_variates_is_an_error() {
     let mut silos = Silos::new(true, &tables());
     let operation = silos.job.plan().main().clone();
     let (data, trainer, state) = (&silos.data[0], silos.trainer.as_mut(), &silos.state);
-    let none = make((&operation, 0), data, trainer, state, None, None, &mut silos.rng);
+    let none = compute_lanes((&operation, 0), data, trainer, state, None, None, &mut silos.rng);
     assert!(matches!(none, Err(ContributionError::MissingControlVariates)));
-    let short = make((&operation, 0), data, trainer, state, Some(&[0.0]), None, &mut silos.rng);
+    let short =
+        compute_lanes((&operation, 0), data, trainer, state, Some(&[0.0]), None, &mut silos.rng);
     assert!(matches!(short, Err(ContributionError::MissingControlVariates)));
 }

@@ -55,7 +55,8 @@ fn job(model: &str, label: &str, privacy: &str, rest: &str, records: usize) -> J
          values = [\"w0\", \"w1\", \"w2\", \"w3\", \"w4\"] }}]\n{rest}",
         ["a", "b", "c"].map(number).join(", ")
     );
-    let spec = JobSpec::from_toml(&text).unwrap().settled(&[records as u64; AGENCIES]);
+    let spec =
+        JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records as u64; AGENCIES]);
     let entry = |(at, agency): (usize, &String)| RosterEntry {
         agency: agency.clone(),
         signing_key: format!("{:02x}", at + 1).repeat(32),
@@ -72,8 +73,14 @@ fn table(job: &Job, rows: &str) -> Dataset {
 
 fn trainer(job: &Job) -> Box<dyn Trainer> {
     let (model, program) = ((&job.spec().model, &job.spec().data), || panic!("needs no program"));
-    trainers::make(TrainerKind::Reference, model, &Compute::default(), &Assets::none(), program)
-        .unwrap()
+    trainers::make_trainer(
+        TrainerKind::Reference,
+        model,
+        &Compute::default(),
+        &Assets::none(),
+        program,
+    )
+    .unwrap()
 }
 
 /// Runs a job on tables of `records` records each. `watch` receives the state before every round.
@@ -90,8 +97,9 @@ fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelSt
         watch(&state);
         let (mut sum, hash) = (vec![0; operation.vector_len as usize], state.hash(&job.hash()));
         for (place, data) in tables.iter().enumerate() {
-            let agency = Agency { place, identity: &identity, data, client_state: None };
-            let addend = unmasked.addend(
+            let agency =
+                Agency { roster_index: place, identity: &identity, data, client_state: None };
+            let addend = unmasked.compute_addend(
                 operation,
                 (&state, &hash),
                 &agency,
@@ -117,10 +125,10 @@ fn mean_ratio(job: &Job, state: &ModelState) -> f64 {
         &state.normalisation,
     )
     .unwrap();
-    let scale = LabelScale::of(data, &state.normalisation);
+    let scale = LabelScale::from_data(data, &state.normalisation);
     let last = found.chunks(data.output_width()).map(|row| row[row.len() - 1]);
     let predicted: f64 = last
-        .map(|output| scale.map_or(f64::from(output), |scale| scale.answer(output, None)))
+        .map(|output| scale.map_or(f64::from(output), |scale| scale.prediction(output, None)))
         .sum();
     let column = HEADER.split(',').position(|name| name == data.label.column).unwrap();
     let cells =
@@ -206,12 +214,12 @@ fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
                 let operation = &OperationPlan { max_records: 100, mechanism, ..planned.clone() };
                 let [base, neighbours @ ..] = neighbours.each_ref().map(|data| {
                     let training_rounds_before = job.plan().schedule.trained_in(state.completed);
-                    let attempt = Attempt {
+                    let attempt = AttemptContext {
                         job: Some((&job, 0)),
                         ..(operation, training_rounds_before).into()
                     };
                     let mut rng = SecretRng::danger_deterministic([1; 32]);
-                    vector(attempt, data, trainer.as_mut(), state, None, None, &mut rng)
+                    compute_vector(attempt, data, trainer.as_mut(), state, None, None, &mut rng)
                         .unwrap()
                         .values
                 });

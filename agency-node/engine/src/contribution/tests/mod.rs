@@ -11,10 +11,10 @@ use tributary_job::spec::{
     DataSpec, FeatureSpec, LabelSpec, LocalSpec, ModelSpec, OptimiserKind, Transform,
 };
 use tributary_job::{ParameterLayout, Version};
-use tributary_training::batch::GROUP;
+use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::{Batch, ClippedSum, MICROBATCH, ReferenceTrainer, Rows, TrainerError};
 
-use super::gradients::groups;
+use super::gradients::chunk_units;
 
 #[test]
 fn the_plan_allows_for_the_rounding_of_every_summation_used() {
@@ -23,7 +23,8 @@ fn the_plan_allows_for_the_rounding_of_every_summation_used() {
     assert!(records <= tributary_training::trainer::MAX_RECORDS);
     // Windows of text are summed one by one within a group, then over groups.
     let windows = MAX_WINDOWS_PER_NODE as f64;
-    let depth = (GROUP as f64 + windows / GROUP as f64 + 16.0) * f64::EPSILON / 2.0;
+    let depth =
+        (SUM_GROUP_ROWS as f64 + windows / SUM_GROUP_ROWS as f64 + 16.0) * f64::EPSILON / 2.0;
     assert!(2.0 * windows * depth / (1.0 - depth) <= FLOAT_ERROR);
 }
 
@@ -31,18 +32,18 @@ fn the_plan_allows_for_the_rounding_of_every_summation_used() {
 fn summing_by_groups_lengthens_no_chain_of_additions() {
     // The first addition to zero is exact and rounds nothing.
     let additions = |parts: usize| parts.saturating_sub(1);
-    for records in (1..40 * GROUP).step_by(37).chain([MAX_RECORDS_PER_NODE as usize]) {
+    for records in (1..40 * SUM_GROUP_ROWS).step_by(37).chain([MAX_RECORDS_PER_NODE as usize]) {
         let microbatches = records.div_ceil(MICROBATCH);
-        let within = additions(microbatches.min(GROUP / MICROBATCH));
-        let over = additions(records.div_ceil(GROUP));
+        let within = additions(microbatches.min(SUM_GROUP_ROWS / MICROBATCH));
+        let over = additions(records.div_ceil(SUM_GROUP_ROWS));
         assert!(within + over <= additions(microbatches), "{records}");
     }
 }
 
 /// A trainer that records the size of each batch.
-struct Watched(ReferenceTrainer, Vec<usize>);
+struct RecordingTrainer(ReferenceTrainer, Vec<usize>);
 
-impl Trainer for Watched {
+impl Trainer for RecordingTrainer {
     fn name(&self) -> &'static str {
         "watched"
     }
@@ -109,15 +110,16 @@ fn a_text_is_clipped_as_one_whatever_its_length() {
     let table = format!("{name}\n{}\nab\n", "ab".repeat(context));
     let data = Dataset::read_csv(table.as_bytes(), &spec).unwrap();
     let private = Federation::new(JOB).job.plan().main().clone();
-    let texts = groups_of(&private, &data).unwrap().unwrap();
+    let texts = unit_grouping(&private, &data).unwrap().unwrap();
     assert_eq!((texts.len(), data.len()), (2, texts.rows_of(0).len() + 1));
-    let [group] = &groups(Some(texts), &[0, 1])[..] else { panic!("one group") };
+    let [group] = &chunk_units(Some(texts), &[0, 1])[..] else { panic!("one group") };
     assert_eq!(group.lengths, Some(vec![data.len() as u32 - 1, 1]));
     assert!(data.len() > 2);
     let first = OperationPlan { version: Version::new(1).unwrap(), ..private.clone() };
     let exact = private.without_noise();
     assert!(
-        groups_of(&first, &data).unwrap().is_none() && groups_of(&exact, &data).unwrap().is_none()
+        unit_grouping(&first, &data).unwrap().is_none()
+            && unit_grouping(&exact, &data).unwrap().is_none()
     );
 }
 
@@ -126,19 +128,19 @@ fn a_large_batch_comes_in_groups_and_gives_the_same_sum() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
     let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
     let mut text = String::from("x,y\n");
-    for i in 0..2 * GROUP + 5 {
+    for i in 0..2 * SUM_GROUP_ROWS + 5 {
         text += &format!("{},{}\n", i * 7 % 1000, i % 2);
     }
     let data = Dataset::read_csv(text.as_bytes(), &spec).unwrap();
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![3] });
-    let layout = ParameterLayout::of(&model, 1, 1);
+    let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let operation = operation(&layout);
-    let mut trainer = Watched(ReferenceTrainer::new(&model, 1, 1), Vec::new());
+    let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, 1, 1), Vec::new());
     let all: Vec<u32> = (0..data.len() as u32).collect();
     let sum =
         clipped_gradients(&operation, None, &data, &mut trainer, &state, &all).unwrap().values;
-    assert_eq!(trainer.1, [GROUP, GROUP, 5]);
+    assert_eq!(trainer.1, [SUM_GROUP_ROWS, SUM_GROUP_ROWS, 5]);
     let mut features = Vec::new();
     data.features(&all, &state.normalisation, &mut features);
     let labels = data.labels(&all);
@@ -172,13 +174,13 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
     let persons = data.persons().unwrap();
     assert_eq!(persons.len(), 600);
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![3] });
-    let layout = ParameterLayout::of(&model, 1, 1);
+    let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let operation = OperationPlan {
         mechanism: Mechanism::Plain(Encoding { clip_norm: 1e-3, ..PLAIN }),
         ..operation(&layout)
     };
-    let mut trainer = Watched(ReferenceTrainer::new(&model, 1, 1), Vec::new());
+    let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, 1, 1), Vec::new());
     let all: Vec<u32> = (0..600).collect();
     let mut run = |sample: &[u32]| {
         clipped_gradients(&operation, Some(persons), &data, &mut trainer, &state, sample)
@@ -195,8 +197,8 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
     let found = run(&all);
     assert!(found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-12));
     trainer.1.clear();
-    let groups = groups(Some(persons), &all);
-    assert!(groups.len() > 1 && groups.iter().all(|g| g.rows.len() <= GROUP));
+    let groups = chunk_units(Some(persons), &all);
+    assert!(groups.len() > 1 && groups.iter().all(|g| g.rows.len() <= SUM_GROUP_ROWS));
     let rows: usize = groups.iter().map(|g| g.rows.len()).sum();
     assert_eq!(rows, data.len(), "nobody is lost");
 }
@@ -205,7 +207,7 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
 fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
     let (data, mut spec) = table_of_persons();
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
-    let layout = ParameterLayout::of(&model, 1, 1);
+    let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let mut trainer = ReferenceTrainer::new(&model, 1, 1);
     let statistics = OperationPlan {
@@ -217,7 +219,8 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     let mut count = |unit, data: &Dataset, operation: &OperationPlan| {
         let operation = OperationPlan { unit, ..operation.clone() };
-        let made = make((&operation, 0), data, &mut trainer, &state, None, None, &mut rng)?;
+        let made =
+            compute_lanes((&operation, 0), data, &mut trainer, &state, None, None, &mut rng)?;
         Ok::<_, ContributionError>(operation.from_lanes(&made.lanes)[0] as f64 / operation.scale())
     };
     let records = count(Unit::Record, &data, &statistics).unwrap();
@@ -240,7 +243,7 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
 fn a_release_for_single_records_refuses_a_table_that_leaves_out_rows_of_persons() {
     let (data, _) = table_of_persons();
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
-    let layout = ParameterLayout::of(&model, 1, 1);
+    let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let mut trainer = ReferenceTrainer::new(&model, 1, 1);
     let release = Release::derive(&ReleaseParameters {
@@ -268,7 +271,7 @@ fn a_release_for_single_records_refuses_a_table_that_leaves_out_rows_of_persons(
     let mut run = |unit| {
         let operation = OperationPlan { unit, ..operation.clone() };
         let noise = Some(noise.prepare(operation.vector_len as usize, &mut rng));
-        make((&operation, 0), &data, &mut trainer, &state, None, noise, &mut rng).err()
+        compute_lanes((&operation, 0), &data, &mut trainer, &state, None, noise, &mut rng).err()
     };
     assert!(matches!(run(Unit::Record), Some(ContributionError::PersonsUnprotected)));
     assert!(run(Unit::Person).is_none());
@@ -278,8 +281,8 @@ fn a_release_for_single_records_refuses_a_table_that_leaves_out_rows_of_persons(
 fn groups_of_persons_lengthen_no_chain_beyond_the_bound() {
     // Any two adjacent microbatches, or groups, together hold more than one full one.
     for records in [1, 255, 5000, 100_000, MAX_RECORDS_PER_NODE as usize] {
-        let within = 2 * GROUP.min(records).div_ceil(MICROBATCH) + 1;
-        let over = 2 * records.div_ceil(GROUP) + 1;
+        let within = 2 * SUM_GROUP_ROWS.min(records).div_ceil(MICROBATCH) + 1;
+        let over = 2 * records.div_ceil(SUM_GROUP_ROWS) + 1;
         let allowed = 2 * records.div_ceil(MICROBATCH) + 64;
         assert!(within + over <= allowed + 1, "{records}: {within} + {over}, {allowed}");
     }
@@ -292,7 +295,7 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
     let rows: String = (0..500).map(|i| format!("{},{}\n", i * 2, u8::from(i > 250))).collect();
     let data = Dataset::read_csv(format!("x,y\n{rows}").as_bytes(), &spec).unwrap();
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![4] });
-    let layout = ParameterLayout::of(&model, 1, 1);
+    let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let mut trainer = ReferenceTrainer::new(&model, 1, 1);
     let mut rng = SecretRng::danger_deterministic([3; 32]);
@@ -314,7 +317,8 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
             ..operation(&layout)
         };
         let made =
-            make((&operation, 0), &data, &mut trainer, &state, None, None, &mut rng).unwrap();
+            compute_lanes((&operation, 0), &data, &mut trainer, &state, None, None, &mut rng)
+                .unwrap();
         let sum = operation.from_lanes(&made.lanes);
         let sum: Vec<f64> = sum.iter().map(|v| *v as f64 / operation.scale()).collect();
         (sum.iter().map(|v| v * v).sum::<f64>().sqrt(), made.non_finite)
@@ -337,7 +341,8 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
         unit: Unit::Silo,
         ..operation(&layout)
     };
-    let made = make((&statistics, 0), &data, &mut trainer, &state, None, None, &mut rng).unwrap();
+    let made =
+        compute_lanes((&statistics, 0), &data, &mut trainer, &state, None, None, &mut rng).unwrap();
     let sum = statistics.from_lanes(&made.lanes);
     assert_eq!(sum[0], statistics.scale() as i64, "every cell present: one");
     assert!(sum.iter().all(|v| v.unsigned_abs() <= statistics.scale() as u64 + 1));
@@ -352,7 +357,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let rows: String = (0..900).map(|i| format!("{i},{}\n", i % 2)).collect();
     let data = Dataset::read_csv(format!("x,y\n{rows}").as_bytes(), &spec).unwrap();
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
-    let layout = ParameterLayout::of(&model, 1, 1);
+    let layout = ParameterLayout::from_model(&model, 1, 1);
     let mut state = ModelState::initial(&layout, 1, 7);
     let mut trainer = ReferenceTrainer::new(&model, 1, 1);
     let mut rng = SecretRng::danger_deterministic([4; 32]);
@@ -367,7 +372,8 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
         ..operation(&layout)
     };
     let mut made = |state: &ModelState| {
-        let made = make((&operation, 0), &data, &mut trainer, state, None, None, &mut rng).unwrap();
+        let made = compute_lanes((&operation, 0), &data, &mut trainer, state, None, None, &mut rng)
+            .unwrap();
         operation.from_lanes(&made.lanes)
     };
     let narrow = made(&state);
@@ -397,7 +403,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
 #[test]
 fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
-    let layout = ParameterLayout::of(&model, 1, 1);
+    let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let mut trainer = ReferenceTrainer::new(&model, 1, 1);
     let clip = 0.5;
@@ -442,8 +448,15 @@ fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
             let noise = DiscreteGaussian::new(release.sigma_local).unwrap();
             let noise = noise.prepare(operation.vector_len as usize, &mut rng);
             let mut rng = SecretRng::danger_deterministic([7; 32]);
-            let made =
-                make((&operation, 0), data, &mut trainer, &state, None, Some(noise), &mut rng);
+            let made = compute_lanes(
+                (&operation, 0),
+                data,
+                &mut trainer,
+                &state,
+                None,
+                Some(noise),
+                &mut rng,
+            );
             operation.from_lanes(&made.unwrap().lanes)
         };
         let (without, with) = (sum(&data("")), sum(&data("new,1000,0\n")));

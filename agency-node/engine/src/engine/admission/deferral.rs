@@ -15,14 +15,14 @@ pub(crate) struct Obstacles {
     /// The reason why the job is paused.
     pub(crate) paused: Option<Deferral>,
     /// The job's violation of the current policy, if any.
-    pub(crate) objection: Option<String>,
+    pub(crate) policy_violation: Option<String>,
     /// The approved version of its dataset, if that could not be read.
-    pub(crate) unread: Option<UnreadVersion>,
+    pub(crate) unreadable: Option<UnreadableVersion>,
 }
 
 impl Obstacles {
     /// Returns whether the job is already paused for this reason.
-    pub(crate) fn stopped_for(&self, deferral: &Deferral) -> bool {
+    pub(crate) fn is_paused_for(&self, deferral: &Deferral) -> bool {
         self.paused.as_ref().is_some_and(|paused| deferral.repeats(paused))
     }
 }
@@ -35,12 +35,12 @@ pub(crate) struct Deferral {
     pub(crate) public: String,
     pub(crate) local: String,
     /// Whether it waits for a data steward's decision.
-    pub(crate) for_steward: bool,
+    pub(crate) needs_steward: bool,
 }
 
 /// A version of the dataset that could not be read.
 #[derive(Debug)]
-pub(crate) struct UnreadVersion {
+pub(crate) struct UnreadableVersion {
     pub(crate) version: String,
     pub(crate) pause: Duration,
     /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
@@ -50,7 +50,7 @@ pub(crate) struct UnreadVersion {
 impl From<Refusal> for Deferral {
     fn from(refusal: Refusal) -> Self {
         let Refusal { code, detail, text: public } = refusal;
-        Self { code, detail, local: public.clone(), public, for_steward: false }
+        Self { code, detail, local: public.clone(), public, needs_steward: false }
     }
 }
 
@@ -92,8 +92,8 @@ impl Deferral {
 
     /// Returns whether this is equivalent to `other`: the aggregator gets the same reply, and the same people must act.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
-        let heard = (self.code, &self.public, self.for_steward);
-        heard == (other.code, &other.public, other.for_steward)
+        let key = (self.code, &self.public, self.needs_steward);
+        key == (other.code, &other.public, other.needs_steward)
     }
 
     pub(crate) fn answer(&self) -> JobAnswer {
@@ -106,6 +106,6 @@ impl Deferral {
 }
 
 /// Returns the public refusal for a missing or hidden column.
-pub(crate) fn does_not_fit() -> Refusal {
+pub(crate) fn schema_mismatch() -> Refusal {
     Refusal::new(RefusalCode::SchemaMismatch, "the dataset does not fit the job's schema")
 }

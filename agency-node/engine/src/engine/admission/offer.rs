@@ -6,49 +6,49 @@
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
-use tributary_job::{Job, JobHash, MAX_WAITING_QUESTIONS, Origin, Slot, Version};
+use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Predecessor, Slot, Version};
 use tributary_ledger::Entry;
 use tributary_wire::session::{JobOffer, RefusalCode, RefusalDetail};
 
 use super::deferral::Deferral;
-use super::precedence::Place;
-use super::unread::Unread;
+use super::precedence::Precedence;
+use super::read_retry::ReadRetry;
 use crate::audit::Event;
-use crate::book::{BookError, JobCost};
+use crate::budget_ledger::{BudgetError, JobCost};
 use crate::consent::pins::{self, NewPin};
-use crate::consent::{Grounds, PeerRow};
+use crate::consent::{ApprovalBasis, PeerRow};
 use crate::engine::job::start;
-use crate::engine::job::{ActiveJob, job_cost, place, planned_epsilon};
-use crate::engine::permission::{ApprovalQuery, job_event, requested};
-use crate::engine::{Engine, Now, Output, Record, reply};
+use crate::engine::job::{ActiveJob, job_cost, planned_epsilon, resolve_participation};
+use crate::engine::permission::{ApprovalQuery, job_event, persist_request};
+use crate::engine::{Engine, Now, Output, StateChange, reply};
 use crate::policy::{Refusal, hours};
 
 /// A parsed and verified job offer.
 #[derive(Clone)]
-struct Offered {
+struct ParsedOffer {
     job: Job,
     /// The job whose model is the starting point.
-    origin: Option<Origin>,
+    origin: Option<Predecessor>,
     /// The job's position in the reservation order. `None` for a query, or if the aggregator sends no rank.
-    place: Option<Place>,
+    precedence: Option<Precedence>,
 }
 
 /// An offer that waits in this session for an approval, for a permitted hour or for its trainer.
-pub(crate) struct Waiting {
+pub(crate) struct PendingOffer {
     pub(crate) hash: [u8; 32],
-    offered: Offered,
+    offered: ParsedOffer,
     epsilon: Option<f64>,
     cost: Option<JobCost>,
     /// The deferral that was sent to the aggregator. `None` if only the trainer is missing.
     deferral: Option<Deferral>,
     /// The retry schedule, if the dataset could not be read.
-    unread: Option<Unread>,
+    retry: Option<ReadRetry>,
 }
 
-impl Waiting {
+impl PendingOffer {
     /// Returns whether the job is a query.
-    fn asks(&self) -> bool {
-        self.offered.job.spec().is_question()
+    fn is_query(&self) -> bool {
+        self.offered.job.spec().is_query()
     }
 
     /// Whether it lacks nothing but its trainer.
@@ -58,62 +58,63 @@ impl Waiting {
 }
 
 /// An offer that may be accepted.
-struct Admitted {
-    grounds: Grounds,
+struct Admission {
+    grounds: ApprovalBasis,
     new_pins: Vec<NewPin>,
 }
 
 impl Engine {
     /// Sets the jobs that are still pending from earlier sessions. [`Engine::hello`] lists them, and the aggregator
     /// reports which have ended.
-    pub fn set_earlier(&mut self, jobs: impl IntoIterator<Item = [u8; 32]>) {
-        self.earlier = jobs.into_iter().collect();
+    pub fn set_earlier_requests(&mut self, jobs: impl IntoIterator<Item = [u8; 32]>) {
+        self.earlier_requests = jobs.into_iter().collect();
     }
 
-    pub(crate) fn offered(&mut self, now: &Now, offer: &JobOffer, out: &mut Vec<Output>) {
-        let hash = JobHash::of(&offer.manifest).0;
-        self.earlier.remove(&hash);
+    pub(crate) fn handle_offer(&mut self, now: &Now, offer: &JobOffer, out: &mut Vec<Output>) {
+        let hash = JobHash::from_canonical(&offer.manifest).0;
+        self.earlier_requests.remove(&hash);
         let offered = match self.read_offer(offer) {
             Ok(read) => read,
             Err(refusal) => return self.refuse(now, hash, &refusal.into(), out),
         };
-        let seen = self.refusals.first_time(hash).then(|| Event::OfferSeen {
+        let seen = self.offer_limiter.mark_seen(hash).then(|| Event::OfferSeen {
             job: job_event(&offered.job),
             aggregator_key: self.setup.aggregator.fingerprint(),
         });
-        if !offered.job.spec().is_question() {
-            let seen = seen.filter(|_| self.refusals.may_note(now));
+        if !offered.job.spec().is_query() {
+            let seen = seen.filter(|_| self.offer_limiter.admit_event(now));
             out.extend(seen.map(Output::Audit));
-            return self.decide(now, offered, out);
+            return self.decide_offer(now, offered, out);
         }
         let before = out.len();
-        self.in_slot(&hash, |engine| engine.decide(now, offered, out));
+        self.with_job_in_slot(&hash, |engine| engine.decide_offer(now, offered, out));
         // An automatically accepted query needs only its acceptance event.
         if let Some(seen) = seen.filter(|_| self.jobs.get(&hash).is_none())
-            && self.refusals.may_note(now)
+            && self.offer_limiter.admit_event(now)
         {
             out.insert(before, Output::Audit(seen));
         }
     }
 
-    fn decide(&mut self, now: &Now, offered: Offered, out: &mut Vec<Output>) {
+    fn decide_offer(&mut self, now: &Now, offered: ParsedOffer, out: &mut Vec<Output>) {
         let (hash, slot) = (offered.job.hash().0, offered.job.spec().slot());
         if let Some(job) = self.jobs.get_mut(&hash) {
             job.expect_start(offered.origin);
-            job.rank = offered.place.map(|(rank, _)| rank);
-            self.jobs.heard_of(&hash);
+            job.rank = offered.precedence.map(|(rank, _)| rank);
+            self.jobs.mark_latest(&hash);
             return self.answer_for_job(now, &hash, out);
         }
         // An accepted query that is not running yields its slot to the next one.
-        if let Some(job) = &self.jobs.question
-            && slot == Slot::Question
+        if let Some(job) = &self.jobs.query
+            && slot == Slot::Query
             && job.running.is_some()
         {
-            let text = format!("in job {}", super::room::told(&job.job));
+            let text = format!("in job {}", super::capacity::public_job_name(&job.job));
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
-        let younger = self.younger_jobs(offered.place);
-        if let Err(refusal) = self.without(&younger, |engine| engine.check_number(&offered.job)) {
+        let younger = self.younger_jobs(offered.precedence);
+        if let Err(refusal) = self.without_jobs(&younger, |engine| engine.check_slots(&offered.job))
+        {
             return self.refuse(now, hash, &refusal.into(), out);
         }
         if let Err(deferral) = self.check_withdrawn(&offered.job.spec().dataset) {
@@ -122,41 +123,41 @@ impl Engine {
         if let Err(refusal) = self.check_free(&hash, slot) {
             return self.refuse(now, hash, &refusal.into(), out);
         }
-        if !self.refusals.may_begin(now) {
+        if !self.offer_limiter.may_accept_job(now) {
             let text = "too many jobs of this hour have ended before they released anything";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
         self.waiting.retain(|other| other.hash != hash);
-        let questions = self.waiting.iter().filter(|other| other.asks()).count();
-        if offered.place.is_some() {
-            self.consider(now, offered, None, out);
+        let queries = self.waiting.iter().filter(|other| other.is_query()).count();
+        if offered.precedence.is_some() {
+            self.consider_offer(now, offered, None, out);
             return self.refuse_surplus(now, out);
         } else if slot == Slot::Training {
             // Keep the newest offers, up to the number of slots.
-            let others = self.waiting.len() - questions;
-            let mut surplus = (others + 1).saturating_sub(self.takes_at_once() as usize);
+            let others = self.waiting.len() - queries;
+            let mut surplus = (others + 1).saturating_sub(self.max_training_jobs() as usize);
             self.waiting.retain(|other| {
-                let stays = other.asks() || surplus == 0;
+                let stays = other.is_query() || surplus == 0;
                 surplus -= usize::from(!stays);
                 stays
             });
-        } else if self.postponed.len() + questions > MAX_WAITING_QUESTIONS + 1 {
+        } else if self.postponed.len() + queries > MAX_WAITING_QUERIES + 1 {
             // An aggregator that respects the limit never receives this refusal.
             let text = "too many queries wait for agencies";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
-        self.consider(now, offered, None, out);
+        self.consider_offer(now, offered, None, out);
     }
 
     /// Keeps as many waiting offers of training jobs as could be taken, the oldest ones. The others are offered again later.
     ///
     /// One more stays if it lacks only its trainer. Otherwise it would load its model at every offer and never be accepted.
     fn refuse_surplus(&mut self, now: &Now, out: &mut Vec<Output>) {
-        let training = self.waiting.iter().filter(|waiting| !waiting.asks());
+        let training = self.waiting.iter().filter(|waiting| !waiting.is_query());
         let mut surplus: Vec<_> =
-            training.map(|one| (one.offered.place, one.hash, one.lacks_trainer())).collect();
+            training.map(|one| (one.offered.precedence, one.hash, one.lacks_trainer())).collect();
         surplus.sort_unstable();
-        surplus.drain(..surplus.len().min(self.takes_at_once() as usize));
+        surplus.drain(..surplus.len().min(self.max_training_jobs() as usize));
         if let Some(loading) = surplus.iter().position(|&(.., lacks_trainer)| lacks_trainer) {
             surplus.remove(loading);
         }
@@ -168,155 +169,165 @@ impl Engine {
     }
 
     /// Considers waiting offers again for which an approval, a permitted hour or the trainer has come.
-    pub(crate) fn consider_again(&mut self, now: &Now, out: &mut Vec<Output>) {
+    pub(crate) fn reconsider_offers(&mut self, now: &Now, out: &mut Vec<Output>) {
         for mut waiting in std::mem::take(&mut self.waiting) {
-            let is_due = waiting.unread.as_mut().is_none_or(|unread| unread.is_due(now.time()));
-            let younger = self.younger_jobs(waiting.offered.place);
-            if !is_due || self.without(&younger, |engine| engine.is_still_blocked(now, &waiting)) {
+            let is_due = waiting.retry.as_mut().is_none_or(|retry| retry.is_due(now.time()));
+            let younger = self.younger_jobs(waiting.offered.precedence);
+            if !is_due
+                || self.without_jobs(&younger, |engine| engine.is_still_blocked(now, &waiting))
+            {
                 // The audit event may have been rate-limited, and the aggregator might not repeat the offer.
                 if let Some(deferral) =
-                    waiting.deferral.as_ref().filter(|deferral| deferral.for_steward)
-                    && self.refusals.has_room(now)
+                    waiting.deferral.as_ref().filter(|deferral| deferral.needs_steward)
+                    && self.offer_limiter.has_room(now)
                 {
-                    self.note_request(now, waiting.hash, deferral, out);
+                    self.audit_request(now, waiting.hash, deferral, out);
                 }
                 self.waiting.push(waiting);
             } else {
-                self.consider(now, waiting.offered, waiting.unread, out);
+                self.consider_offer(now, waiting.offered, waiting.retry, out);
             }
         }
-        self.forget_trainer();
+        self.drop_unused_trainer();
     }
 
     /// Returns whether a pending offer is still blocked for the same reason.
-    fn is_still_blocked(&self, now: &Now, waiting: &Waiting) -> bool {
+    fn is_still_blocked(&self, now: &Now, waiting: &PendingOffer) -> bool {
         // Accepting a query scans the table, which would delay the vector that other parties are waiting for.
-        if waiting.asks() && self.answers_question() {
+        if waiting.is_query() && self.is_answering_query() {
             return true;
         }
-        let Some(before) = &waiting.deferral else { return self.makes_trainer() };
+        let Some(before) = &waiting.deferral else { return self.is_loading_trainer() };
         let (job, epsilon) = (&waiting.offered.job, waiting.epsilon);
         let query = ApprovalQuery { job, epsilon, cost: waiting.cost.as_ref(), loaded: None };
-        let deferral = self.check_approval(now, &query).err().or_else(|| self.hour(now));
+        let deferral = self.check_approval(now, &query).err().or_else(|| self.outside_hours(now));
         deferral.is_some_and(|deferral| deferral.repeats(before))
     }
 
     /// Accepts, defers or refuses an offer. `retry` holds the backoff after earlier failures to read its dataset.
-    fn consider(
+    fn consider_offer(
         &mut self,
         now: &Now,
-        offered: Offered,
-        unread: Option<Unread>,
+        offered: ParsedOffer,
+        retry: Option<ReadRetry>,
         out: &mut Vec<Output>,
     ) {
         let hash = offered.job.hash().0;
-        let checked = self.check_with_precedence(offered.place, |engine| {
+        let checked = self.check_with_precedence(offered.precedence, |engine| {
             engine.admit(now, &offered).map_err(|deferral| match deferral {
                 deferral if deferral.is_temporary() => deferral,
-                deferral => engine.unless_reserved(&offered.job, deferral),
+                deferral => engine.defer_if_reserved(&offered.job, deferral),
             })
         });
-        let (admitted, in_the_way) = match checked {
+        let (admitted, preempted) = match checked {
             Ok(passed) => passed,
             Err(deferral) if deferral.is_temporary() => {
-                self.ask(now, &offered.job, &deferral, out);
+                self.defer_offer(now, &offered.job, &deferral, out);
                 let (deferral, epsilon) = (Some(deferral), planned_epsilon(offered.job.plan()));
                 let cost = job_cost(&offered.job).ok().flatten();
-                self.waiting.push(Waiting { hash, offered, epsilon, cost, deferral, unread: None });
+                self.waiting.push(PendingOffer {
+                    hash,
+                    offered,
+                    epsilon,
+                    cost,
+                    deferral,
+                    retry: None,
+                });
                 return;
             }
             Err(deferral) => return self.refuse(now, hash, &deferral, out),
         };
         // Free the preempted jobs' memory before this job's model and records are loaded. If loading has failed
         // before, they keep their slots until it succeeds.
-        if unread.is_none() {
-            self.give_way(now, &in_the_way, &offered.job, out);
+        if retry.is_none() {
+            self.preempt_jobs(now, &preempted, &offered.job, out);
         }
-        if !self.has_trainer(&offered.job) {
+        if !self.poll_trainer(&offered.job) {
             let name = &offered.job.spec().name;
             let note = format!("job {name} will be answered once its model is loaded");
-            out.extend(unread.is_none().then_some(Output::Note(note)));
+            out.extend(retry.is_none().then_some(Output::Note(note)));
             let (epsilon, cost, deferral) = (None, None, None);
-            self.waiting.push(Waiting { hash, offered, epsilon, cost, deferral, unread });
+            self.waiting.push(PendingOffer { hash, offered, epsilon, cost, deferral, retry });
             return;
         }
         let again = offered.clone();
-        match self.accept_job(now, offered, (admitted, &in_the_way), out) {
+        match self.accept_job(now, offered, (admitted, &preempted), out) {
             Ok(job) => {
                 let spec = &job.manifest().spec;
                 out.push(Output::Note(format!("accepted job {}: {}", spec.name, spec.purpose())));
-                out.push(job.accepted());
+                out.push(job.acceptance());
                 self.postponed.extend(self.jobs.add(job));
             }
-            Err(deferral) => self.not_read(now, again, (deferral, unread), out),
+            Err(deferral) => self.handle_load_failure(now, again, (deferral, retry), out),
         }
     }
 
     /// Handles an admitted offer whose model is missing, or whose dataset could not be read or has changed.
-    fn not_read(
+    fn handle_load_failure(
         &mut self,
         now: &Now,
-        offered: Offered,
-        (deferral, unread): (Deferral, Option<Unread>),
+        offered: ParsedOffer,
+        (deferral, retry): (Deferral, Option<ReadRetry>),
         out: &mut Vec<Output>,
     ) {
         let hash = offered.job.hash().0;
         // A query is not retried, because it proceeds immediately without this agency.
-        let is_tried_again = deferral.is_unreadable() && !offered.job.spec().is_question();
+        let is_tried_again = deferral.is_unreadable() && !offered.job.spec().is_query();
         let lacks_model = deferral.detail == Some(RefusalDetail::ModelMissing);
-        let next =
-            Unread::after(unread).filter(|_| is_tried_again).or(lacks_model.then(Unread::polling));
+        let next = ReadRetry::after_failure(retry)
+            .filter(|_| is_tried_again)
+            .or(lacks_model.then(ReadRetry::polling));
         let (deferral, cost) = match next {
             Some(_) if lacks_model => (deferral, None),
             Some(_) => (Deferral::unreadable(deferral.local), None),
-            None if deferral.for_steward => (deferral, job_cost(&offered.job).ok().flatten()),
+            None if deferral.needs_steward => (deferral, job_cost(&offered.job).ok().flatten()),
             None => return self.refuse(now, hash, &deferral, out),
         };
-        if unread.is_none() || deferral.for_steward {
-            self.ask(now, &offered.job, &deferral, out);
+        if retry.is_none() || deferral.needs_steward {
+            self.defer_offer(now, &offered.job, &deferral, out);
         }
         let (epsilon, deferral) = (planned_epsilon(offered.job.plan()), Some(deferral));
-        self.waiting.push(Waiting { hash, offered, epsilon, cost, deferral, unread: next });
+        self.waiting.push(PendingOffer { hash, offered, epsilon, cost, deferral, retry: next });
     }
 
     /// Persists the request so that a data steward is notified, and then sends the deferral.
-    fn ask(&mut self, now: &Now, job: &Job, deferral: &Deferral, out: &mut Vec<Output>) {
+    fn defer_offer(&mut self, now: &Now, job: &Job, deferral: &Deferral, out: &mut Vec<Output>) {
         let (hash, name) = (job.hash(), &job.spec().name);
         // Without a policy it is unknown whether the job may run at all, so no steward is asked.
         if self.missing_policy().is_none() {
-            out.push(requested(job, now));
+            out.push(persist_request(job, now));
         }
         out.push(Output::Note(format!("job {name} waits: {deferral}")));
-        self.note_request(now, hash.0, deferral, out);
+        self.audit_request(now, hash.0, deferral, out);
         out.push(reply(hash.0, deferral.answer()));
     }
 
     /// Emits the audit event that triggers the notification to data stewards.
-    fn note_request(
+    fn audit_request(
         &mut self,
         now: &Now,
         hash: [u8; 32],
         deferral: &Deferral,
         out: &mut Vec<Output>,
     ) {
-        if let Some(why) = self.refusals.note(now, hash, deferral) {
+        if let Some(why) = self.offer_limiter.record_outcome(now, hash, deferral) {
             out.push(Output::Audit(Event::RequestOpened { job: hex::encode(hash), why }));
         }
     }
 
     /// Runs all checks that an offer must pass before any record is read.
-    fn admit(&self, now: &Now, offered: &Offered) -> Result<Admitted, Deferral> {
+    fn admit(&self, now: &Now, offered: &ParsedOffer) -> Result<Admission, Deferral> {
         // The dataset may have been withdrawn while the offer was pending.
         self.check_withdrawn(&offered.job.spec().dataset)?;
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
-        let Offered { job, origin, .. } = offered;
+        let ParsedOffer { job, origin, .. } = offered;
         // Reject the thresholds of unmasked simulations, which give no protection.
         let protects = job.roster().thresholds.check();
         protects.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
         // Jobs that were accepted before this check existed continue.
-        let (has, needs) = (job.manifest().version, Version::least_for(job.spec()).number());
+        let (has, needs) = (job.manifest().version, Version::minimum_for(job.spec()).number());
         if has < needs {
             let text = format!(
                 "manifest version {has} cannot express this job, which requires version {needs}"
@@ -326,7 +337,7 @@ impl Engine {
         let persons = job.spec().check_person_column(column_key);
         persons.map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
         self.setup.policy.check(job)?;
-        self.check_room(job)?;
+        self.check_capacity(job)?;
         let dataset = &job.spec().dataset;
         if self.retired.contains(dataset) {
             let text = format!("dataset {dataset}");
@@ -339,9 +350,9 @@ impl Engine {
                 Refusal::new(code, format!("the job to continue from: {text}"))
             })?;
         }
-        place(&self.setup, job)?;
+        resolve_participation(&self.setup, job)?;
         let trust = self.setup.policy.roster;
-        let new_pins = pins::check(trust, &self.consent, &self.setup.agency, job.manifest());
+        let new_pins = pins::check_roster(trust, &self.consent, &self.setup.agency, job.manifest());
         let new_pins = new_pins.map_err(|problem| {
             let public = Refusal::new(RefusalCode::PolicyRoster, "");
             Deferral { local: problem.to_string(), ..public.into() }
@@ -351,29 +362,29 @@ impl Engine {
         let epsilon = planned_epsilon(job.plan());
         let query = ApprovalQuery { job, epsilon, cost: cost.as_ref(), loaded: None };
         let grounds = self.check_approval(now, &query)?;
-        match self.hour(now) {
+        match self.outside_hours(now) {
             Some(deferral) => Err(deferral),
-            None => Ok(Admitted { grounds, new_pins }),
+            None => Ok(Admission { grounds, new_pins }),
         }
     }
 
     fn check_budget(&self, now: &Now, job: &Job, cost: Option<&JobCost>) -> Result<(), Deferral> {
         let (dataset, job) = (&job.spec().dataset, job.hash().to_string());
         if let Some(cost) = cost {
-            self.book.would_reserve(dataset, &job, cost).map_err(budget)?;
+            self.ledger.check_reservation(dataset, &job, cost).map_err(budget_refusal)?;
         }
-        let most = self.setup.policy.max_epsilon_per_year;
-        let year = self.book.year(dataset, &job, cost, now.time());
-        match year.filter(|year| cost.is_some() && year.would_be > most) {
-            Some(year) if year.least >= most => Err(budget_spent(format!(
-                "dataset {dataset}: the policy allows epsilon {most} a year, and with this budget's terms even the \
-                 smallest release counts as {:.3}: raise max_epsilon_per_year above that, or lower the budget's \
-                 limit (`agency-node budget tighten`)",
-                year.least
+        let yearly_limit = self.setup.policy.max_epsilon_per_year;
+        let year = self.ledger.yearly_spending(dataset, &job, cost, now.time());
+        match year.filter(|year| cost.is_some() && year.would_be > yearly_limit) {
+            Some(year) if year.min_epsilon >= yearly_limit => Err(budget_spent(format!(
+                "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and with this budget's terms \
+                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that, or lower the \
+                 budget's limit (`agency-node budget tighten`)",
+                year.min_epsilon
             ))),
             Some(year) => Err(budget_spent(format!(
                 "dataset {dataset}: this job would bring the last 365 days to epsilon {:.3} (delta \
-                 {:e}), the policy allows {most} a year: {:.3} is spent or reserved in them. It fits \
+                 {:e}), the policy allows {yearly_limit} a year: {:.3} is spent or reserved in them. It fits \
                  again when older charges are a year old",
                 year.would_be, year.delta, year.committed
             ))),
@@ -382,14 +393,15 @@ impl Engine {
     }
 
     /// Returns a deferral if the current time is outside the permitted hours.
-    pub(crate) fn hour(&self, now: &Now) -> Option<Deferral> {
+    pub(crate) fn outside_hours(&self, now: &Now) -> Option<Deferral> {
         let windows = &self.setup.policy.hours;
         let Some(time) = now.time() else {
-            let local = "this node does not know the time, and the policy restricts the hours".to_owned();
+            let local =
+                "this node does not know the time, and the policy restricts the hours".to_owned();
             let public = Refusal::new(RefusalCode::OutsideHours, "");
             return (!windows.is_empty()).then(|| Deferral { local, ..public.into() });
         };
-        if hours::open(windows, time) {
+        if hours::is_permitted(windows, time) {
             return None;
         }
         let next = hours::next_opening(windows, time).map_or_else(String::new, |next| {
@@ -413,7 +425,7 @@ impl Engine {
             return refuse(RefusalCode::Busy, "an earlier job waits for the agency's operator");
         }
         // A finished job never runs again.
-        if self.book.is_closed(&hex::encode(hash)) {
+        if self.ledger.is_closed(&hex::encode(hash)) {
             return Err(Refusal::with_detail(
                 RefusalCode::Unsupported,
                 RefusalDetail::AlreadyEnded,
@@ -422,7 +434,7 @@ impl Engine {
         Ok(())
     }
 
-    fn read_offer(&self, offer: &JobOffer) -> Result<Offered, Refusal> {
+    fn read_offer(&self, offer: &JobOffer) -> Result<ParsedOffer, Refusal> {
         let signed = offer_digest(&offer.manifest);
         self.setup.aggregator.verify(&signed.0, &offer.signature).map_err(|_| {
             let text = "not signed by the pinned aggregator key";
@@ -438,23 +450,23 @@ impl Engine {
             return Err(bad("is marked as a simulation, but this agency is not simulated".into()));
         }
         let origin = start::origin(job.manifest(), offer).map_err(|e| bad(e.to_string()))?;
-        let rank = offer.rank.filter(|_| !job.spec().is_question());
-        Ok(Offered { place: rank.map(|rank| (rank, job.hash().0)), job, origin })
+        let rank = offer.rank.filter(|_| !job.spec().is_query());
+        Ok(ParsedOffer { precedence: rank.map(|rank| (rank, job.hash().0)), job, origin })
     }
 
     fn accept_job(
         &mut self,
         now: &Now,
-        Offered { job, origin, place }: Offered,
-        (admitted, in_the_way): (Admitted, &[[u8; 32]]),
+        ParsedOffer { job, origin, precedence }: ParsedOffer,
+        (admitted, preempted): (Admission, &[[u8; 32]]),
         out: &mut Vec<Output>,
     ) -> Result<ActiveJob, Deferral> {
-        let hidden = self.hidden(job.spec())?;
-        let is_unseen = admitted.grounds.is_unseen();
+        let hidden = self.hidden_columns(job.spec())?;
+        let is_unreviewed = admitted.grounds.is_unreviewed();
         let trainer = self.take_trainer(&job);
         let mut active = ActiveJob::prepare(&self.setup, job, trainer, &hidden)?;
         active.expect_start(origin);
-        active.rank = place.map(|(rank, _)| rank);
+        active.rank = precedence.map(|(rank, _)| rank);
         if let Some((name, version)) = admitted.grounds.approved_version()
             && version != active.dataset_version
         {
@@ -463,53 +475,53 @@ impl Engine {
                 active.job.spec().dataset
             );
             let public = Refusal::new(RefusalCode::NotApproved, "");
-            return Err(Deferral { local, for_steward: true, ..public.into() });
+            return Err(Deferral { local, needs_steward: true, ..public.into() });
         }
-        self.give_way(now, in_the_way, &active.job, out);
-        let entry = self.reserve(now, &active).map_err(budget)?;
-        let asks = active.job.spec().query.is_some();
-        if is_unseen || (asks && admitted.grounds == Grounds::Policy) {
+        self.preempt_jobs(now, preempted, &active.job, out);
+        let entry = self.reserve(now, &active).map_err(budget_refusal)?;
+        let is_query = active.job.spec().query.is_some();
+        if is_unreviewed || (is_query && admitted.grounds == ApprovalBasis::Policy) {
             // Store a request although no steward was asked, so that one can still deny the job or review it later.
-            out.push(requested(&active.job, now));
+            out.push(persist_request(&active.job, now));
         }
-        self.pin(now, &active.hex(), admitted.new_pins, out);
-        let source = self.source_of(&active, &admitted.grounds, out);
+        self.pin_peers(now, &active.hex(), admitted.new_pins, out);
+        let source = self.sign_source_statement(&active, &admitted.grounds, out);
         out.push(Output::Audit(Event::JobAccepted {
             job: job_event(&active.job),
             grounds: admitted.grounds.to_string(),
             dataset_version: active.dataset_version.clone(),
-            source: active.state_source(source),
+            source: active.update_source(source),
         }));
         let (job, manifest) = (active.hex(), active.job.text().to_owned());
-        out.push(Output::Persist(Record::Accepted { entry, job, manifest }));
+        out.push(Output::Persist(StateChange::Accepted { entry, job, manifest }));
         Ok(active)
     }
 
     /// Pins keys on first use. The pins are persisted before the job.
-    fn pin(&mut self, now: &Now, job: &str, new: Vec<NewPin>, out: &mut Vec<Output>) {
+    fn pin_peers(&mut self, now: &Now, job: &str, new: Vec<NewPin>, out: &mut Vec<Output>) {
         for NewPin { agency, fingerprint } in new {
             let how = format!("first use in job {job}");
             let (what, by) = ("pinned".to_owned(), how.clone());
             self.consent.peers.insert(agency.clone(), fingerprint.clone());
             let added = now.0.clone();
             let (agency_, fingerprint_) = (agency.clone(), fingerprint.clone());
-            let row = PeerRow { agency: agency_, fingerprint: fingerprint_, how, added };
-            out.push(Output::Persist(Record::Pinned(row)));
+            let row = PeerRow { agency: agency_, fingerprint: fingerprint_, origin: how, added };
+            out.push(Output::Persist(StateChange::Pinned(row)));
             out.push(Output::Audit(Event::Peer { what, agency, fingerprint, by }));
         }
     }
 
     /// Records the job's maximum cost in the budget ledger, or that its cost is unbounded.
-    fn reserve(&mut self, now: &Now, active: &ActiveJob) -> Result<Option<Entry>, BookError> {
+    fn reserve(&mut self, now: &Now, active: &ActiveJob) -> Result<Option<Entry>, BudgetError> {
         let (spec, hex) = (active.job.spec(), active.hex());
         let dataset = &spec.dataset;
         let identity = &self.setup.identity;
         match &active.cost {
             Some(cost) => {
                 let job = (&*hex, spec.study.as_deref(), spec.project.as_deref());
-                self.book.reserve_for(dataset, job, cost, &now.0, identity)
+                self.ledger.reserve_for(dataset, job, cost, &now.0, identity)
             }
-            None => self.book.accept_unprotected(dataset, &hex, &now.0, identity),
+            None => self.ledger.accept_unprotected(dataset, &hex, &now.0, identity),
         }
     }
 
@@ -525,7 +537,7 @@ impl Engine {
             out.push(Output::Note(deferral.local.clone()));
         }
         out.push(Output::Note(format!("refused a job: {}: {}", deferral.code, deferral.public)));
-        if let Some(why) = self.refusals.note(now, hash, deferral) {
+        if let Some(why) = self.offer_limiter.record_outcome(now, hash, deferral) {
             let (job, code) = (hex::encode(hash), deferral.code.to_string());
             out.push(Output::Audit(Event::JobRefused { job, code, why }));
         }
@@ -548,17 +560,17 @@ impl Engine {
             || self.postponed.iter().any(|question| question.hash() == hash)
             || self.stuck.iter().any(|stuck| stuck.job == hash);
         if !in_progress {
-            out.push(Output::Persist(Record::RequestClosed { job, outcome }));
+            out.push(Output::Persist(StateChange::RequestClosed { job, outcome }));
         }
     }
 }
 
 /// Converts a budget error to a refusal, keeping the spending out of the public text.
-fn budget(error: BookError) -> Deferral {
+fn budget_refusal(error: BudgetError) -> Deferral {
     let local = error.to_string();
     match error {
         // The privacy units do not depend on past spending, so they may be sent.
-        BookError::OtherUnit { registered, job, .. } => {
+        BudgetError::UnitMismatch { registered, job, .. } => {
             let text = format!("protects a {job}, the dataset needs a {registered}");
             Deferral { local, ..Refusal::new(RefusalCode::PolicyMode, text).into() }
         }

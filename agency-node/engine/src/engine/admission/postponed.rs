@@ -6,28 +6,28 @@ use crate::engine::Engine;
 
 impl Engine {
     /// Returns whether an attempt of a query is running.
-    pub(crate) fn answers_question(&self) -> bool {
-        self.jobs.question.as_ref().is_some_and(|job| job.running.is_some())
+    pub(crate) fn is_answering_query(&self) -> bool {
+        self.jobs.query.as_ref().is_some_and(|job| job.running.is_some())
     }
 
     /// Runs `act` with a job in its slot. A postponed query is swapped in for the duration.
-    pub(crate) fn in_slot(&mut self, job: &[u8; 32], act: impl FnOnce(&mut Self)) {
+    pub(crate) fn with_job_in_slot(&mut self, job: &[u8; 32], act: impl FnOnce(&mut Self)) {
         let Some(at) = self.postponed.iter().position(|other| other.hash() == *job) else {
             return act(self);
         };
-        let question = self.postponed.remove(at);
-        let other = self.jobs.question.replace(question);
+        let query = self.postponed.remove(at);
+        let other = self.jobs.query.replace(query);
         act(self);
-        let question = std::mem::replace(&mut self.jobs.question, other);
-        self.postponed.extend(question);
+        let query = std::mem::replace(&mut self.jobs.query, other);
+        self.postponed.extend(query);
     }
 
     /// Moves a postponed query into the slot, unless an attempt of another query is running.
-    pub(crate) fn take_up(&mut self, job: &[u8; 32]) {
+    pub(crate) fn activate_query(&mut self, job: &[u8; 32]) {
         let at = self.postponed.iter().position(|other| other.hash() == *job);
-        if let Some(at) = at.filter(|_| !self.answers_question()) {
-            let question = self.postponed.remove(at);
-            self.postponed.extend(self.jobs.question.replace(question));
+        if let Some(at) = at.filter(|_| !self.is_answering_query()) {
+            let query = self.postponed.remove(at);
+            self.postponed.extend(self.jobs.query.replace(query));
         }
     }
 }

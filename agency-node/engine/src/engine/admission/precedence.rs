@@ -7,50 +7,54 @@
 
 use tributary_wire::session::RefusalCode;
 
+use super::capacity::public_job_name;
 use super::deferral::Deferral;
-use super::room::told;
 use crate::audit::Event;
-use crate::engine::permission::OF_ENTRIES;
-use crate::engine::{ActiveJob, Engine, Now, Output, Record, reply};
+use crate::engine::permission::JOB_ENTRY_BYTES;
+use crate::engine::{ActiveJob, Engine, Now, Output, StateChange, reply};
 use crate::policy::Refusal;
 
 /// A job's rank and hash. Lower values take precedence.
-pub(super) type Place = (u64, [u8; 32]);
+pub(super) type Precedence = (u64, [u8; 32]);
 
 impl Engine {
     /// Returns the accepted jobs that a job of this precedence may preempt, the oldest first.
     ///
     /// A job keeps its room once this node has answered a key agreement of it: forgetting the job would also forget
     /// which epochs were answered, and each may be answered only once.
-    pub(super) fn younger_jobs(&self, place: Option<Place>) -> Vec<[u8; 32]> {
-        let Some(place) = place else { return Vec::new() };
+    pub(super) fn younger_jobs(&self, precedence: Option<Precedence>) -> Vec<[u8; 32]> {
+        let Some(precedence) = precedence else { return Vec::new() };
         let has_not_begun = |job: &&ActiveJob| {
             job.keys.answered.is_none()
                 && job.keys.ready.is_none()
                 && job.certificate.is_none()
-                && self.book.is_unused(&job.hex())
+                && self.ledger.is_unused(&job.hex())
         };
         let others = self.jobs.training.iter().filter(has_not_begun);
         let others = others.filter_map(|job| Some((job.rank?, job.hash())));
-        let mut younger: Vec<Place> = others.filter(|other| *other > place).collect();
+        let mut younger: Vec<Precedence> = others.filter(|other| *other > precedence).collect();
         younger.sort_unstable();
         younger.into_iter().map(|(_, hash)| hash).collect()
     }
 
     /// Runs a check as if these jobs had been preempted.
-    pub(super) fn without<T>(&mut self, jobs: &[[u8; 32]], check: impl FnOnce(&Self) -> T) -> T {
+    pub(super) fn without_jobs<T>(
+        &mut self,
+        jobs: &[[u8; 32]],
+        check: impl FnOnce(&Self) -> T,
+    ) -> T {
         let hashes: Vec<String> = jobs.iter().map(hex::encode).collect();
-        let reservations = self.book.set_aside(&hashes);
-        let mut aside = Vec::new();
+        let reservations = self.ledger.suspend_reservations(&hashes);
+        let mut removed = Vec::new();
         for job in jobs {
             let at = self.jobs.training.iter().position(|held| held.hash() == *job);
-            aside.extend(at.map(|at| (at, self.jobs.training.remove(at))));
+            removed.extend(at.map(|at| (at, self.jobs.training.remove(at))));
         }
         let outcome = check(self);
-        for (at, job) in aside.into_iter().rev() {
+        for (at, job) in removed.into_iter().rev() {
             self.jobs.training.insert(at, job);
         }
-        self.book.put_back(reservations);
+        self.ledger.restore_reservations(reservations);
         outcome
     }
 
@@ -58,23 +62,23 @@ impl Engine {
     /// must be preempted.
     pub(super) fn check_with_precedence<T>(
         &mut self,
-        place: Option<Place>,
+        precedence: Option<Precedence>,
         check: impl Fn(&Self) -> Result<T, Deferral>,
     ) -> Result<(T, Vec<[u8; 32]>), Deferral> {
-        let mut in_the_way = self.younger_jobs(place);
-        let mut passed = self.without(&in_the_way, &check)?;
-        for job in in_the_way.clone() {
-            let fewer: Vec<_> = in_the_way.iter().copied().filter(|other| *other != job).collect();
-            if let Ok(also_passed) = self.without(&fewer, &check) {
-                (passed, in_the_way) = (also_passed, fewer);
+        let mut preempted = self.younger_jobs(precedence);
+        let mut passed = self.without_jobs(&preempted, &check)?;
+        for job in preempted.clone() {
+            let fewer: Vec<_> = preempted.iter().copied().filter(|other| *other != job).collect();
+            if let Ok(also_passed) = self.without_jobs(&fewer, &check) {
+                (passed, preempted) = (also_passed, fewer);
             }
         }
-        Ok((passed, in_the_way))
+        Ok((passed, preempted))
     }
 
     /// Releases these jobs' reservations for an older job. The aggregator is told that this node is busy, and offers
     /// them again later; their approvals stay valid.
-    pub(super) fn give_way(
+    pub(super) fn preempt_jobs(
         &mut self,
         now: &Now,
         jobs: &[[u8; 32]],
@@ -84,8 +88,8 @@ impl Engine {
         for hash in jobs {
             let Some(job) = self.jobs.get(hash) else { continue };
             let (hex, name) = (job.hex(), job.manifest().spec.name.clone());
-            let bytes = job.job.text().len() + OF_ENTRIES;
-            let entry = match self.book.release(&hex, &now.0, &self.setup.identity) {
+            let bytes = job.job.text().len() + JOB_ENTRY_BYTES;
+            let entry = match self.ledger.release_reservation(&hex, &now.0, &self.setup.identity) {
                 Ok(entry) => entry,
                 Err(error) => {
                     out.push(Output::Note(error.to_string()));
@@ -93,14 +97,15 @@ impl Engine {
                 }
             };
             // An aggregator that keeps changing the order must not fill the disk.
-            self.refusals.note_unpaid(now, bytes);
+            self.offer_limiter.record_uncharged_job(now, bytes);
             self.jobs.remove(hash);
             let why = format!("it gives way to the older job {}", older.spec().name);
             out.push(Output::Note(format!("job {name} waits: {why}")));
-            out.push(Output::Persist(Record::Released { entry, job: hex.clone() }));
+            out.push(Output::Persist(StateChange::Released { entry, job: hex.clone() }));
             let code = RefusalCode::Busy.to_string();
             out.push(Output::Audit(Event::JobPaused { job: hex, code, why }));
-            let busy = Refusal::new(RefusalCode::Busy, format!("in job {}", told(older)));
+            let busy =
+                Refusal::new(RefusalCode::Busy, format!("in job {}", public_job_name(older)));
             out.push(reply(*hash, Deferral::from(busy).answer()));
         }
     }

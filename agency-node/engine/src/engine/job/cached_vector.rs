@@ -20,7 +20,7 @@ pub(in crate::engine) struct CachedVector {
     /// The client state that applies if the vector is in a certified sum.
     pub(in crate::engine) client_state: Option<Vec<f32>>,
     /// The vector's keyed digest in the budget ledger.
-    pub(in crate::engine) name: String,
+    pub(in crate::engine) digest: String,
 }
 
 // The contents are derived from records, so they are omitted.
@@ -36,7 +36,7 @@ mod tests {
     use tributary_secagg::NodeSet;
     use tributary_wire::session::ReportCode;
 
-    use crate::engine::input::Input;
+    use crate::engine::input::JobInput;
     use crate::fixtures::wire::charges;
     use crate::fixtures::{Federation, job_without_noise};
 
@@ -48,12 +48,12 @@ mod tests {
         // Change the data so that a recomputation would give a different vector.
         let other = Dataset::read_tolerant(&b"x,y\n8,1\n7,0\n"[..], &federation.job.spec().data);
         let input = &mut federation.engines[0].jobs.training[0].input;
-        let Input::Records { data, .. } = input else { panic!("a job that trains") };
+        let JobInput::Records { data, .. } = input else { panic!("a job that trains") };
         **data = other.unwrap().0;
         federation.attempt(1, &facts, everybody.clone());
         assert_eq!(federation.reports, []);
         let vectors = |federation: &Federation| -> Vec<String> {
-            charges(&federation.book(0)).into_iter().map(|charge| charge.vector).collect()
+            charges(&federation.ledger_entries(0)).into_iter().map(|charge| charge.vector).collect()
         };
         let [first, second] = &vectors(&federation)[..] else { panic!("two uploads") };
         assert_eq!(first, second);

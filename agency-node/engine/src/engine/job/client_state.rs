@@ -15,11 +15,11 @@ use crate::engine::Secret;
 /// The client state of one job.
 pub(in crate::engine) struct ClientState {
     value: Vec<f32>,
-    pending: Option<Pending>,
+    pending: Option<PendingUpdate>,
 }
 
 /// The update that belongs to the last vector that may have been sent.
-struct Pending {
+struct PendingUpdate {
     round: u32,
     context: Digest,
     value: Vec<f32>,
@@ -40,7 +40,7 @@ impl ClientState {
 
     /// Records the value that applies if the vector about to be sent is in the round's certified sum.
     pub(in crate::engine) fn propose(&mut self, round: u32, context: Digest, value: Vec<f32>) {
-        self.pending = Some(Pending { round, context, value });
+        self.pending = Some(PendingUpdate { round, context, value });
     }
 
     /// Applies or discards the pending update once the state after `completed` rounds is certified. The certificate
@@ -51,7 +51,7 @@ impl ClientState {
         certificate: &ResultQc,
         me: NodeIndex,
     ) {
-        let due = |pending: &mut Pending| pending.round.checked_add(1) == Some(completed);
+        let due = |pending: &mut PendingUpdate| pending.round.checked_add(1) == Some(completed);
         let Some(pending) = self.pending.take_if(due) else { return };
         if certificate.context == pending.context && certificate.survivors.contains(me) {
             self.value = pending.value;
@@ -60,7 +60,7 @@ impl ClientState {
 
     /// Returns the round of a pending update whose fate is unknown, because the job has advanced and that round's
     /// certificate was never seen.
-    pub(in crate::engine) fn undecided(&self, completed: u32) -> Option<u32> {
+    pub(in crate::engine) fn undecided_round(&self, completed: u32) -> Option<u32> {
         self.pending.as_ref().map(|pending| pending.round).filter(|round| *round < completed)
     }
 
@@ -73,7 +73,7 @@ impl ClientState {
             values.iter().for_each(|v| out.extend_from_slice(&v.to_le_bytes()));
         };
         floats(&mut out, &self.value);
-        if let Some(Pending { round, context, value }) = &self.pending {
+        if let Some(PendingUpdate { round, context, value }) = &self.pending {
             out.extend_from_slice(&round.to_le_bytes());
             out.extend_from_slice(&context.0);
             floats(&mut out, value);
@@ -95,7 +95,7 @@ impl ClientState {
             let (context, rest) = rest.split_first_chunk()?;
             let (round, context) = (u32::from_le_bytes(*round), Digest(*context));
             let whole = Some(rest).filter(|rest| rest.len() == vector)?;
-            Some(Pending { round, context, value: floats(whole) })
+            Some(PendingUpdate { round, context, value: floats(whole) })
         };
         Some(Self { value: floats(value), pending })
     }
@@ -112,7 +112,7 @@ mod tests {
             manifest_hash: Digest::ZERO,
             sum_root: Digest::ZERO,
             state_hash: Digest::ZERO,
-            survivors: NodeSet::of(5, survivors.iter().map(|i| NodeIndex(*i))),
+            survivors: NodeSet::from_nodes(5, survivors.iter().map(|i| NodeIndex(*i))),
             signatures: Vec::new(),
         }
     }
@@ -124,7 +124,7 @@ mod tests {
     }
 
     /// Encodes and decodes the client state, as a restart does.
-    fn again(client_state: &ClientState) -> ClientState {
+    fn round_trip(client_state: &ClientState) -> ClientState {
         ClientState::decode(&client_state.encode().0, 2).unwrap()
     }
 
@@ -137,15 +137,15 @@ mod tests {
             (8, 5, &[0, 1, 2], [1.0, 2.0], false),
             (7, 9, &[0, 1, 2], [1.0, 2.0], true),
         ] {
-            let mut client_state = again(&waiting());
+            let mut client_state = round_trip(&waiting());
             client_state.settle(completed, &certificate(context, survivors), NodeIndex(0));
             assert_eq!(
-                again(&client_state).value(),
+                round_trip(&client_state).value(),
                 expected,
                 "{completed} {context} {survivors:?}"
             );
             assert_eq!(client_state.pending.is_some(), waits);
-            assert_eq!(client_state.undecided(completed), None);
+            assert_eq!(client_state.undecided_round(completed), None);
         }
     }
 
@@ -156,7 +156,7 @@ mod tests {
         client_state.settle(9, &certificate(9, &[0, 1, 2]), NodeIndex(0));
         client_state.settle(10, &certificate(1, &[0, 1, 2]), NodeIndex(0));
         assert_eq!(
-            (client_state.value(), again(&client_state).undecided(10)),
+            (client_state.value(), round_trip(&client_state).undecided_round(10)),
             (&[1.0, 2.0][..], Some(7))
         );
     }

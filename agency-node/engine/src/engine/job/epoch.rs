@@ -10,14 +10,14 @@ use tributary_secagg::{
 use tributary_wire::session::{FromNode, ReportCode, Secagg};
 
 use super::ActiveJob;
-use crate::engine::{Output, Record, Secret, Setup};
+use crate::engine::{EngineSetup, Output, Secret, StateChange};
 
 /// The keys of a job.
 #[derive(Default)]
-pub(in crate::engine) struct Keys {
+pub(in crate::engine) struct JobKeys {
     /// Keys with every peer of the newest complete epoch, confirmed.
     pub(in crate::engine) ready: Option<Box<NodeEpoch>>,
-    pending: Option<Pending>,
+    pending: Option<PendingAgreement>,
     /// The latest epoch and restart that this node has answered, regardless of the outcome, so that it never flips two
     /// coins for one number. It is persisted before the answer is sent.
     pub(in crate::engine) answered: Option<(u32, u8)>,
@@ -25,7 +25,7 @@ pub(in crate::engine) struct Keys {
 
 impl ActiveJob {
     /// Returns whether the job has keys and no protocol step is in progress.
-    pub(in crate::engine) fn is_quiet(&self) -> bool {
+    pub(in crate::engine) fn is_idle(&self) -> bool {
         self.keys.ready.is_some() && !self.is_under_way()
     }
 
@@ -36,7 +36,7 @@ impl ActiveJob {
 }
 
 /// A key agreement in progress.
-struct Pending {
+struct PendingAgreement {
     /// Context of its messages.
     context: Digest,
     stage: Stage,
@@ -52,9 +52,9 @@ enum Stage {
     Kem(Box<NodeEpochKem>),
 }
 
-impl Keys {
+impl JobKeys {
     /// Restores the keys and the last answered epoch after a restart.
-    pub(in crate::engine) fn restored(
+    pub(in crate::engine) fn from_stored(
         keys: Option<NodeEpoch>,
         answered: Option<(u32, u8)>,
     ) -> Self {
@@ -63,9 +63,9 @@ impl Keys {
 }
 
 impl ActiveJob {
-    pub(in crate::engine) fn epoch_message(
+    pub(in crate::engine) fn handle_epoch_message(
         &mut self,
-        setup: &Setup,
+        setup: &EngineSetup,
         message: ServerMessage,
         out: &mut Vec<Output>,
     ) {
@@ -74,13 +74,13 @@ impl ActiveJob {
             message => self.epoch_step(message, out),
         };
         if let Err(fault) = done {
-            self.report(ReportCode::ProtocolFault, &fault.to_string(), out);
+            self.report_failure(ReportCode::ProtocolFault, &fault.to_string(), out);
         }
     }
 
     fn epoch_start(
         &mut self,
-        setup: &Setup,
+        setup: &EngineSetup,
         start: &EpochStart,
         out: &mut Vec<Output>,
     ) -> Result<(), Fault> {
@@ -98,9 +98,9 @@ impl ActiveJob {
         let mut rng = (setup.randomness)().map_err(|_| Fault::Crypto { what: "randomness" })?;
         let (hello, message) = NodeEpochHello::open(&self.config(setup)?, start, &mut rng)?;
         let stage = Stage::Hello(Box::new(hello));
-        self.keys.pending = Some(Pending { context: start.context, stage });
+        self.keys.pending = Some(PendingAgreement { context: start.context, stage });
         self.keys.answered = Some(number);
-        out.push(Output::Persist(Record::Answered { job: self.hex(), number }));
+        out.push(Output::Persist(StateChange::EpochAnswered { job: self.hex(), number }));
         self.send(&message, out);
         Ok(())
     }
@@ -129,7 +129,7 @@ impl ActiveJob {
             (ServerMessage::EpochKems(kems), Stage::Kem(kem)) => {
                 let (keys, done) = kem.on_kems(&kems)?;
                 let secret = Secret(keys.to_secret_bytes());
-                out.push(Output::Persist(Record::Epoch { job: self.hex(), secret }));
+                out.push(Output::Persist(StateChange::Epoch { job: self.hex(), secret }));
                 out.push(Output::Note(format!("keys of epoch {} are agreed", keys.epoch())));
                 self.keys.ready = Some(Box::new(keys));
                 self.send(&done, out);
@@ -140,7 +140,7 @@ impl ActiveJob {
                 stage
             }
         };
-        self.keys.pending = Some(Pending { context, stage });
+        self.keys.pending = Some(PendingAgreement { context, stage });
         Ok(())
     }
 

@@ -9,12 +9,12 @@ use tributary_wire::session::RefusalCode;
 
 use super::ActiveJob;
 use crate::engine::admission::deferral::Deferral;
-use crate::engine::input::Input;
+use crate::engine::input::JobInput;
 use crate::policy::Refusal;
 
 /// The table to which a job is pinned.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct HeldOut {
+pub(in crate::engine) struct HoldoutPin {
     /// The table's fingerprint. `None` before the first release that depends on the split.
     table: Option<String>,
     /// Whether the table has changed since.
@@ -24,30 +24,30 @@ pub(in crate::engine) struct HeldOut {
 impl ActiveJob {
     /// Pins the loaded table before the first charge that depends on the split, and returns its fingerprint on that
     /// occasion only.
-    pub(in crate::engine) fn hold_on_to_table(&mut self) -> Option<String> {
+    pub(in crate::engine) fn pin_table(&mut self) -> Option<String> {
         let kind = self.running.as_ref()?.kind();
         let is_about_a_part = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();
-        if !is_about_a_part || self.holds_on_to_table() {
+        if !is_about_a_part || self.is_table_pinned() {
             return None;
         }
-        self.held_out.table = self.table();
+        self.held_out.table = self.table_fingerprint();
         self.held_out.table.clone()
     }
 
     /// Returns whether the job is pinned to its table.
-    pub(in crate::engine) fn holds_on_to_table(&self) -> bool {
+    pub(in crate::engine) fn is_table_pinned(&self) -> bool {
         self.held_out.table.is_some()
     }
 
     /// Compares the table loaded after a restart with the pinned fingerprint.
     pub(in crate::engine) fn compare_table(&mut self, table: Option<String>) {
-        let changed = table.is_some() && self.table() != table;
-        self.held_out = HeldOut { table, changed };
+        let changed = table.is_some() && self.table_fingerprint() != table;
+        self.held_out = HoldoutPin { table, changed };
     }
 
     /// Records that a different table was approved. Returns whether the job must end instead of loading it.
-    pub(in crate::engine) fn gives_up_table(&mut self) -> bool {
-        self.held_out.changed = self.holds_on_to_table();
+    pub(in crate::engine) fn mark_table_changed(&mut self) -> bool {
+        self.held_out.changed = self.is_table_pinned();
         self.held_out.changed
     }
 
@@ -67,22 +67,26 @@ impl ActiveJob {
 
     /// Appends the consequence of approving a changed table to a deferral. `current_version` is the dataset's version
     /// now.
-    pub(in crate::engine) fn warn_of_other_table(&self, why: Deferral, now: &str) -> Deferral {
-        if !self.holds_on_to_table() || now == self.dataset_version {
-            return why;
+    pub(in crate::engine) fn warn_of_other_table(
+        &self,
+        deferral: Deferral,
+        current_version: &str,
+    ) -> Deferral {
+        if !self.is_table_pinned() || current_version == self.dataset_version {
+            return deferral;
         }
         let local = format!(
             "{}. This job can only continue with the dataset that it began with: restore it, and the approval is \
              valid again. If the changed one is approved, the job ends here",
-            why.local
+            deferral.local
         );
-        Deferral { local, ..why }
+        Deferral { local, ..deferral }
     }
 
     /// Returns the fingerprint of the loaded table. The version is salted, so other parties cannot test guesses.
-    fn table(&self) -> Option<String> {
-        let Input::Records { data, .. } = &self.input else { return None };
-        let parts = [self.dataset_version.as_bytes(), &data.places_hash()];
+    fn table_fingerprint(&self) -> Option<String> {
+        let JobInput::Records { data, .. } = &self.input else { return None };
+        let parts = [self.dataset_version.as_bytes(), &data.split_keys_hash()];
         Some(tributary_secagg::hash("tributary/held-out/v1", &parts).to_string())
     }
 }

@@ -1,10 +1,10 @@
 //! A job in progress at this node, with its state, keys and input data.
 
 mod cached_vector;
+pub(super) mod checkpoints;
 pub(super) mod client_state;
 mod epoch;
 mod held_out;
-pub(super) mod history;
 mod noise_pool;
 mod round;
 mod source;
@@ -16,18 +16,18 @@ use tributary_job::{Job, Manifest, ModelState, OperationPlan, Plan};
 use tributary_secagg::{Fault, Limits, NodeConfig, NodeEpoch, NodeIndex, ResultQc};
 use tributary_wire::session::{RefusalCode, ReportCode};
 
+use self::checkpoints::CheckpointHistory;
 use self::client_state::ClientState;
-use self::epoch::Keys;
-use self::held_out::HeldOut;
-use self::history::History;
+use self::epoch::JobKeys;
+use self::held_out::HoldoutPin;
 use self::noise_pool::NoisePool;
-use self::round::Running;
-use self::source::Source;
+use self::round::RunningAttempt;
+use self::source::SignedStatement;
 use self::start::InitialState;
 use self::transfer::Transfer;
-use super::input::Input;
-use super::{DatasetSource, NewTrainer, Output, Secret, Setup, StoredJob, report};
-use crate::book::{JobCost, ProtectedUnit};
+use super::input::JobInput;
+use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, TrainerHandle, report};
+use crate::budget_ledger::{JobCost, ProtectedUnit};
 use crate::engine::admission::deferral::{Deferral, Obstacles};
 use crate::engine::error::{RestoreError, TransferError};
 use crate::policy::Refusal;
@@ -35,15 +35,15 @@ use crate::policy::Refusal;
 /// A job in progress.
 pub struct ActiveJob {
     pub(super) job: Job,
-    pub(super) me: NodeIndex,
-    pub(super) keys: Keys,
+    pub(super) own_index: NodeIndex,
+    pub(super) keys: JobKeys,
     pub(super) state: ModelState,
     /// Whether the job's initial state has arrived.
     pub(super) initial_state: InitialState,
     pub(super) certificate: Option<ResultQc>,
-    pub(super) running: Option<Running>,
+    pub(super) running: Option<RunningAttempt>,
     pub(super) transfer: Option<Transfer>,
-    pub(super) input: Input,
+    pub(super) input: JobInput,
     pub(super) noise_pool: NoisePool,
     /// The agency's SCAFFOLD control variate or personalised tensors, if the job has them.
     pub(super) client_state: Option<ClientState>,
@@ -51,12 +51,12 @@ pub struct ActiveJob {
     pub(super) cost: Option<JobCost>,
     /// Version of the dataset that was read.
     pub(super) dataset_version: String,
-    pub(super) held_out: HeldOut,
+    pub(super) held_out: HoldoutPin,
     /// The source statement that was last sent to the aggregator.
-    pub(super) source: Option<Source>,
+    pub(super) source: Option<SignedStatement>,
     /// The planned epsilon. `None` in mode `none`.
     pub(super) epsilon: Option<f64>,
-    pub(super) history: History,
+    pub(super) history: CheckpointHistory,
     pub(super) obstacles: Obstacles,
     /// Its place in the order of reservations, from its newest offer.
     pub(super) rank: Option<u64>,
@@ -72,14 +72,14 @@ impl ActiveJob {
     /// Loads the dataset for a job that the policy allows. `hidden` lists the columns that no query may read. A trainer
     /// is created if the job needs one and none is given.
     pub(super) fn prepare(
-        setup: &Setup,
+        setup: &EngineSetup,
         job: Job,
-        trainer: Option<NewTrainer>,
+        trainer: Option<TrainerHandle>,
         hidden: &[String],
     ) -> Result<Self, Deferral> {
         let (spec, plan) = (job.spec(), job.plan());
-        let (me, source) = place(setup, &job)?;
-        let (input, dataset_version) = Input::read(setup, source, (&job, trainer), hidden)?;
+        let (own_index, source) = resolve_participation(setup, &job)?;
+        let (input, dataset_version) = JobInput::read(setup, source, (&job, trainer), hidden)?;
         let (noise_pool, cost) = (NoisePool::new(samplers(plan)?), job_cost(&job)?);
         let (state, epsilon) = (job.initial_state(), planned_epsilon(plan));
         let client_state = match &plan.personal {
@@ -87,23 +87,23 @@ impl ActiveJob {
             None => state.control.as_ref().map(|shared| vec![0.0; shared.len()]),
         };
         Ok(Self {
-            keys: Keys::default(),
-            initial_state: InitialState::of(job.manifest()),
+            keys: JobKeys::default(),
+            initial_state: InitialState::from_manifest(job.manifest()),
             certificate: None,
             running: None,
             transfer: None,
             job,
-            me,
+            own_index,
             state,
             input,
             noise_pool,
             client_state: client_state.map(ClientState::new),
             cost,
             dataset_version,
-            held_out: HeldOut::default(),
+            held_out: HoldoutPin::default(),
             source: None,
             epsilon,
-            history: History::default(),
+            history: CheckpointHistory::default(),
             obstacles: Obstacles::default(),
             rank: None,
         })
@@ -112,31 +112,31 @@ impl ActiveJob {
     /// Reloads the dataset after a change.
     pub(super) fn reload_dataset(
         &mut self,
-        setup: &Setup,
+        setup: &EngineSetup,
         hidden: &[String],
     ) -> Result<(), Deferral> {
-        let (_, source) = place(setup, &self.job)?;
-        self.dataset_version = self.input.read_again(setup, source, &self.job, hidden)?;
+        let (_, source) = resolve_participation(setup, &self.job)?;
+        self.dataset_version = self.input.reload(setup, source, &self.job, hidden)?;
         Ok(())
     }
 
     /// Restores a job from its stored state.
-    pub(super) fn restore(setup: &Setup, stored: &StoredJob) -> Result<Self, RestoreError> {
+    pub(super) fn restore(setup: &EngineSetup, stored: &StoredJob) -> Result<Self, RestoreError> {
         let job = Job::from_canonical(&stored.manifest)?;
         if job.spec().query.is_some() {
-            return Err(RestoreError::Question);
+            return Err(RestoreError::Query);
         }
         let mut job = Self::prepare(setup, job, None, &[]).map_err(RestoreError::Unavailable)?;
         job.compare_table(stored.held_out.clone());
         match (&stored.state, &stored.start) {
-            (Some((state, certificate)), _) => job.adopt(state, certificate)?,
+            (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,
             (None, Some(first)) => job.restore_start(first)?,
             (None, None) => {}
         }
         if let Some(client_state) = &mut job.client_state {
             let found = stored.client_state.as_deref();
             match found.map(|bytes| ClientState::decode(bytes, client_state.value().len())) {
-                Some(Some(kept)) => *client_state = kept,
+                Some(Some(decoded)) => *client_state = decoded,
                 // The state and client state are written together. Continuing with a fresh client state would bias
                 // every later round.
                 None if stored.state.is_none() => {}
@@ -147,13 +147,17 @@ impl ActiveJob {
             .epoch
             .as_ref()
             .map(|secret| NodeEpoch::from_secret_bytes(job.job.roster(), secret));
-        job.keys = Keys::restored(keys.transpose()?, stored.answered);
+        job.keys = JobKeys::from_stored(keys.transpose()?, stored.answered);
         Ok(job)
     }
 
     /// Adopts a state whose hash a result quorum has signed.
-    pub(super) fn adopt(&mut self, state: &[u8], certificate: &[u8]) -> Result<(), TransferError> {
-        let (state, certificate) = self.job.certified(state, certificate)?;
+    pub(super) fn adopt_state(
+        &mut self,
+        state: &[u8],
+        certificate: &[u8],
+    ) -> Result<(), TransferError> {
+        let (state, certificate) = self.job.read_certified_state(state, certificate)?;
         // Reject an older state, which would repeat rounds. Also reject a different state of the same round, since two
         // attempts may both have reached a quorum.
         let same = certificate.state_hash == self.state.hash(&self.job.hash());
@@ -163,7 +167,7 @@ impl ActiveJob {
             return Err(TransferError::NotNewer(state.completed));
         }
         self.state = state;
-        self.initial_state = InitialState::Here;
+        self.initial_state = InitialState::Available;
         self.certificate = Some(certificate);
         Ok(())
     }
@@ -172,7 +176,7 @@ impl ActiveJob {
     pub(super) fn settle_client_state(&mut self) -> Option<Secret> {
         let client_state = self.client_state.as_mut()?;
         if let Some(certificate) = &self.certificate {
-            client_state.settle(self.state.completed, certificate, self.me);
+            client_state.settle(self.state.completed, certificate, self.own_index);
         }
         Some(client_state.encode())
     }
@@ -212,8 +216,8 @@ impl ActiveJob {
 
     /// Context of the running attempt if its vector is masked and nothing later has begun: then all
     /// that is left to do is to send the same bytes, from wherever the aggregator's copy ends.
-    pub(super) fn upload(&self) -> Option<[u8; 32]> {
-        self.running.as_ref().and_then(Running::upload)
+    pub(super) fn resumable_upload(&self) -> Option<[u8; 32]> {
+        self.running.as_ref().and_then(RunningAttempt::resumable_upload)
     }
 
     /// The epoch whose keys this node holds.
@@ -222,8 +226,9 @@ impl ActiveJob {
     }
 
     /// This node's configuration in the protocol.
-    pub(super) fn config(&self, setup: &Setup) -> Result<NodeConfig, Fault> {
-        let config = NodeConfig::new(self.job.roster().clone(), self.me, setup.identity.clone())?;
+    pub(super) fn config(&self, setup: &EngineSetup) -> Result<NodeConfig, Fault> {
+        let config =
+            NodeConfig::new(self.job.roster().clone(), self.own_index, setup.identity.clone())?;
         Ok(config.with_threads(setup.threads))
     }
 
@@ -243,7 +248,7 @@ impl ActiveJob {
     }
 
     /// Returns whether the running attempt has been charged.
-    pub(super) fn has_paid(&self) -> bool {
+    pub(super) fn is_charged(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.charged)
     }
 
@@ -254,16 +259,16 @@ impl ActiveJob {
     }
 
     /// Abandons the attempt, sending a code to the aggregator and the details to the local log.
-    pub(super) fn report(&mut self, code: ReportCode, local: &str, out: &mut Vec<Output>) {
+    pub(super) fn report_failure(&mut self, code: ReportCode, local: &str, out: &mut Vec<Output>) {
         let number = match &self.running {
             Some(running) => running.number(),
             None => (self.state.completed, 0),
         };
-        self.report_of(number, code, local, out);
+        self.report_attempt_failure(number, code, local, out);
     }
 
     /// Abandons the attempt with this number, even if it could not be opened.
-    pub(super) fn report_of(
+    pub(super) fn report_attempt_failure(
         &mut self,
         (round, attempt): (u32, u16),
         code: ReportCode,
@@ -277,36 +282,39 @@ impl ActiveJob {
 }
 
 /// Returns this agency's roster index and the job's dataset.
-pub(super) fn place<'a>(
-    setup: &'a Setup,
+pub(super) fn resolve_participation<'a>(
+    setup: &'a EngineSetup,
     job: &Job,
 ) -> Result<(NodeIndex, &'a DatasetSource), Refusal> {
     let (manifest, spec) = (job.manifest(), job.spec());
     let not_there = |text: &str| Refusal::new(RefusalCode::NotInRoster, text);
-    let me = manifest.index_of(&setup.agency).ok_or_else(|| not_there("agency not listed"))?;
-    if job.roster().members.get(usize::from(me)) != Some(&setup.identity.verifying_key()) {
+    let own_index =
+        manifest.index_of(&setup.agency).ok_or_else(|| not_there("agency not listed"))?;
+    if job.roster().members.get(usize::from(own_index)) != Some(&setup.identity.verifying_key()) {
         return Err(not_there("listed with another signing key"));
     }
     let source = setup.datasets.get(&spec.dataset).ok_or_else(|| {
         Refusal::new(RefusalCode::UnknownDataset, format!("dataset {}", spec.dataset))
     })?;
-    let declared = manifest.roster.get(usize::from(me)).map(|r| r.declared_records);
+    let declared = manifest.roster.get(usize::from(own_index)).map(|r| r.declared_records);
     if declared != Some(source.declared_records) {
         let text = "declared records differ from the registered ones";
         return Err(Refusal::new(RefusalCode::SchemaMismatch, text));
     }
-    Ok((NodeIndex(me), source))
+    Ok((NodeIndex(own_index), source))
 }
 
 /// Returns a job's maximum cost, or `None` if it has no noise.
 pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
     let (spec, plan) = (job.spec(), job.plan());
     let Some(privacy) = &plan.privacy else { return Ok(None) };
-    let unit = ProtectedUnit::of(spec, plan.main().version).ok_or_else(|| {
+    let unit = ProtectedUnit::from_job(spec, plan.main().version).ok_or_else(|| {
         let text = "noise that protects no unit";
         Refusal::new(RefusalCode::Unsupported, text)
     })?;
-    JobCost::of(privacy, unit, plan.reserved_spare_attempts()).map(Some).map_err(unsupported)
+    JobCost::from_privacy(privacy, unit, plan.reserved_spare_attempts())
+        .map(Some)
+        .map_err(unsupported)
 }
 
 /// The samplers of every kind of round, for the whole roster and for the fewest survivors. While they are kept, asking a

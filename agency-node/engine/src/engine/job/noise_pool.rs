@@ -18,7 +18,7 @@ use super::cached_vector::CachedVector;
 #[derive(Debug, Default)]
 pub(in crate::engine) struct NoisePool {
     /// At most one noise vector. It is moved out when used, so it can never be used twice.
-    noise: Option<(Purpose, PreparedNoise)>,
+    noise: Option<(NoiseKey, PreparedNoise)>,
     /// The survivors that the last attempt with a choice was calibrated for.
     last_survivors: Option<u16>,
     /// Keep the tables of the job's usual noise shares in memory.
@@ -30,9 +30,9 @@ pub(in crate::engine) struct NoisePool {
 }
 
 /// The parameters of a noise vector: the kind of round, its length, and the bits of sigma.
-type Purpose = (Operation, u32, Option<u64>);
+type NoiseKey = (Operation, u32, Option<u64>);
 
-fn purpose(operation: &OperationPlan) -> Purpose {
+fn noise_key(operation: &OperationPlan) -> NoiseKey {
     let sigma = operation.release().map(|release| release.sigma_local.to_bits());
     (operation.operation, operation.vector_len, sigma)
 }
@@ -55,7 +55,7 @@ impl NoisePool {
         let Some(release) = operation.release() else { return Ok(()) };
         let sampler = release.sampler()?;
         let vector = sampler.prepare(operation.vector_len as usize, &mut randomness()?);
-        self.noise = Some((purpose(operation), vector));
+        self.noise = Some((noise_key(operation), vector));
         self.last_sampler = Some(sampler);
         if release.parameters.fallback_survivors.is_some() {
             self.last_survivors = Some(release.parameters.min_survivors);
@@ -64,7 +64,7 @@ impl NoisePool {
     }
 
     fn fits(&self, operation: &OperationPlan) -> bool {
-        self.noise.as_ref().is_some_and(|(drawn_for, _)| *drawn_for == purpose(operation))
+        self.noise.as_ref().is_some_and(|(drawn_for, _)| *drawn_for == noise_key(operation))
     }
 
     /// Takes the noise for one attempt and leaves the pool empty. Returns `None` if the operation has no noise.
@@ -92,7 +92,7 @@ impl NoisePool {
     }
 
     /// Drops the cached vector once its round is completed.
-    fn forget(&mut self, completed: u32) {
+    fn drop_stale_vector(&mut self, completed: u32) {
         _ = self.cached.take_if(|cached| cached.round != completed);
     }
 }
@@ -103,7 +103,7 @@ impl ActiveJob {
         &mut self,
         randomness: impl Fn() -> Result<SecretRng, DpError>,
     ) {
-        self.noise_pool.forget(self.state.completed);
+        self.noise_pool.drop_stale_vector(self.state.completed);
         if self.running.is_some() {
             return;
         }
@@ -127,7 +127,7 @@ mod tests {
 
     fn operation(kind: Operation, vector_len: u32) -> OperationPlan {
         let job = Federation::new(JOB).job;
-        OperationPlan { vector_len, ..job.plan().of(kind).unwrap().clone() }
+        OperationPlan { vector_len, ..job.plan().for_operation(kind).unwrap().clone() }
     }
 
     fn values(vector: Option<PreparedNoise>, len: usize) -> Vec<i64> {
@@ -194,14 +194,21 @@ mod tests {
         let (seed, lanes) = ([7; 32], zeroize::Zeroizing::new(vec![1, 2]));
         let (dataset, name) = ("v1".to_owned(), "n".to_owned());
         let mut noise_pool = NoisePool::default();
-        noise_pool.cache(CachedVector { seed, round: 3, dataset, lanes, client_state: None, name });
-        noise_pool.forget(3);
+        noise_pool.cache(CachedVector {
+            seed,
+            round: 3,
+            dataset,
+            lanes,
+            client_state: None,
+            digest: name,
+        });
+        noise_pool.drop_stale_vector(3);
         assert!(noise_pool.cached(&seed, "v1").is_some());
         assert!(
             noise_pool.cached(&seed, "v2").is_none() && noise_pool.cached(&[8; 32], "v1").is_none()
         );
         assert!(!format!("{noise_pool:?}").contains("[1, 2]"));
-        noise_pool.forget(4);
+        noise_pool.drop_stale_vector(4);
         assert!(noise_pool.cached(&seed, "v1").is_none());
     }
 

@@ -12,13 +12,13 @@ use super::ActiveJob;
 use super::cached_vector::CachedVector;
 use super::client_state::ClientState;
 use crate::audit::Event;
-use crate::book::{Book, BookError, ChargeEntry};
-use crate::contribution::{self, Attempt, MaskableVector};
-use crate::engine::input::Input;
-use crate::engine::{Now, Output, Record, Secret, Setup, constant_time, exact};
+use crate::budget_ledger::{BudgetError, BudgetLedger, ChargeEntry};
+use crate::contribution::{self, AttemptContext, MaskableVector};
+use crate::engine::input::JobInput;
+use crate::engine::{EngineSetup, Now, Output, Secret, StateChange, constant_time, exact};
 
 /// The running attempt.
-pub(in crate::engine) struct Running {
+pub(in crate::engine) struct RunningAttempt {
     machine: NodeRound,
     round: u32,
     attempt: u16,
@@ -32,7 +32,7 @@ pub(in crate::engine) struct Running {
     /// The client state that applies if this attempt's vector is in the certified sum.
     client_state: Option<Vec<f32>>,
     /// The vector's keyed digest in a round without noise, and empty otherwise.
-    vector: String,
+    vector_digest: String,
     /// Whether the attempt has been charged.
     pub(in crate::engine) charged: bool,
     /// The survivors, once the sum is unmasked.
@@ -52,12 +52,12 @@ fn training_failed(error: impl std::error::Error) -> AttemptFailure {
     AttemptFailure(ReportCode::TrainingFailed, error.to_string())
 }
 
-impl Running {
+impl RunningAttempt {
     pub(in crate::engine) fn phase(&self) -> String {
         format!("round {}, attempt {}: {}", self.round, self.attempt, self.machine.phase())
     }
 
-    pub(in crate::engine) fn upload(&self) -> Option<[u8; 32]> {
+    pub(in crate::engine) fn resumable_upload(&self) -> Option<[u8; 32]> {
         let masked = matches!(self.machine.phase(), NodePhase::Masked | NodePhase::Uploaded);
         masked.then(|| self.machine.ctx().0)
     }
@@ -81,8 +81,8 @@ impl ActiveJob {
 
     pub(in crate::engine) fn start_round(
         &mut self,
-        setup: &Setup,
-        book: &Book,
+        setup: &EngineSetup,
+        ledger: &BudgetLedger,
         start: RoundStart,
         out: &mut Vec<Output>,
     ) {
@@ -92,16 +92,16 @@ impl ActiveJob {
         }
         let number = (start.view.round, start.view.attempt);
         self.running = None;
-        if let Err(AttemptFailure(code, text)) = self.open_round(setup, book, start, out) {
+        if let Err(AttemptFailure(code, text)) = self.open_round(setup, ledger, start, out) {
             // Use the aggregator's numbering, so that it can identify the abandoned attempt.
-            self.report_of(number, code, &text, out);
+            self.report_attempt_failure(number, code, &text, out);
         }
     }
 
     fn open_round(
         &mut self,
-        setup: &Setup,
-        book: &Book,
+        setup: &EngineSetup,
+        ledger: &BudgetLedger,
         start: RoundStart,
         out: &mut Vec<Output>,
     ) -> Result<(), AttemptFailure> {
@@ -125,10 +125,10 @@ impl ActiveJob {
             return Err(AttemptFailure(ReportCode::StateMismatch, why.into()));
         };
         if self.plan().privacy.is_none() {
-            self.check_exact_sum(book, round, &start.cohort)?;
+            self.check_exact_sum(ledger, round, &start.cohort)?;
         }
         let undecided =
-            self.client_state.as_ref().and_then(|client_state| client_state.undecided(round));
+            self.client_state.as_ref().and_then(|client_state| client_state.undecided_round(round));
         if let Some(earlier) = undecided.filter(|_| operation.local_steps.is_some()) {
             // A wrong guess about the control variate would bias the shared model for the rest of the job.
             // Personalised tensors affect no other agency, so they continue from the last confirmed value.
@@ -140,7 +140,7 @@ impl ActiveJob {
         }
         let attempt = start.view.attempt;
         let AttemptPlan { kind: attempt_kind, operation, params_hash } =
-            self.announced_attempt(book, &operation, &start)?;
+            self.announced_attempt(ledger, &operation, &start)?;
         let view = RoundView {
             round,
             attempt,
@@ -163,12 +163,12 @@ impl ActiveJob {
             NodeRound::open(&config, keys, max_attempts, start, &view, &mut rng)?;
         // Persist the attempt as used before its first message is sent.
         let secret = Secret(keys.to_secret_bytes());
-        out.push(Output::Persist(Record::Epoch { job: self.hex(), secret }));
+        out.push(Output::Persist(StateChange::Epoch { job: self.hex(), secret }));
         if attempt_kind != AttemptKind::Empty {
             let drawn = self.noise_pool.fill(&operation, &setup.randomness);
             drawn.map_err(training_failed)?;
         }
-        self.running = Some(Running {
+        self.running = Some(RunningAttempt {
             machine,
             round,
             attempt,
@@ -177,7 +177,7 @@ impl ActiveJob {
             params: params_hash,
             provisional: None,
             client_state: None,
-            vector: String::new(),
+            vector_digest: String::new(),
             charged: false,
             survivors: None,
         });
@@ -189,7 +189,7 @@ impl ActiveJob {
     /// paid attempt.
     fn announced_attempt(
         &self,
-        book: &Book,
+        ledger: &BudgetLedger,
         operation: &OperationPlan,
         start: &RoundStart,
     ) -> Result<AttemptPlan, AttemptFailure> {
@@ -197,7 +197,8 @@ impl ActiveJob {
         let attempt = plan.announced_attempt(operation, start.view.params_hash, start.cohort.len());
         let attempt =
             attempt.map_err(|e| AttemptFailure(ReportCode::ProtocolFault, e.to_string()))?;
-        let is_paid = plan.pays_once(operation) && book.uploaded(&self.hex(), self.state.completed);
+        let is_paid =
+            plan.pays_once(operation) && ledger.is_round_charged(&self.hex(), self.state.completed);
         if is_paid && attempt.kind != AttemptKind::Empty {
             let text =
                 "this node has already charged the round; it can only be closed as an empty round";
@@ -218,7 +219,7 @@ impl ActiveJob {
     /// vector. It may be resent, and the budget ledger rejects a different one independently of this check.
     fn check_exact_sum(
         &self,
-        book: &Book,
+        ledger: &BudgetLedger,
         round: u32,
         cohort: &NodeSet,
     ) -> Result<(), AttemptFailure> {
@@ -228,18 +229,18 @@ impl ActiveJob {
             return Err(AttemptFailure(ReportCode::ProtocolFault, text));
         }
         let repeats = self.plan().main().version.repeats_exact_rounds();
-        if !repeats && book.uploaded(&self.hex(), round) {
+        if !repeats && ledger.is_round_charged(&self.hex(), round) {
             let text = "mode none: this node has uploaded in this round already".to_owned();
             return Err(AttemptFailure(ReportCode::AttemptSpent, text));
         }
         Ok(())
     }
 
-    pub(in crate::engine) fn round_message(
+    pub(in crate::engine) fn handle_round_message(
         &mut self,
         now: &Now,
-        setup: &Setup,
-        book: &mut Book,
+        setup: &EngineSetup,
+        ledger: &mut BudgetLedger,
         message: ServerMessage,
         out: &mut Vec<Output>,
     ) {
@@ -249,17 +250,18 @@ impl ActiveJob {
             return;
         }
         let outputs = running.machine.handle(message).map_err(AttemptFailure::from);
-        let done = outputs.and_then(|outputs| self.carry_out(now, setup, book, outputs, out));
+        let done =
+            outputs.and_then(|outputs| self.process_outputs(now, setup, ledger, outputs, out));
         if let Err(AttemptFailure(code, text)) = done {
-            self.report(code, &text, out);
+            self.report_failure(code, &text, out);
         }
     }
 
-    fn carry_out(
+    fn process_outputs(
         &mut self,
         now: &Now,
-        setup: &Setup,
-        book: &mut Book,
+        setup: &EngineSetup,
+        ledger: &mut BudgetLedger,
         outputs: Vec<NodeOutput>,
         out: &mut Vec<Output>,
     ) -> Result<(), AttemptFailure> {
@@ -280,16 +282,16 @@ impl ActiveJob {
                 }
                 NodeOutput::Stopped(fault) => return Err(fault.into()),
                 NodeOutput::VectorNeeded => {
-                    let lanes = self.train(setup, out)?;
+                    let lanes = self.compute_contribution(setup, out)?;
                     let Some(running) = &mut self.running else { continue };
                     running.machine.provide_vector(lanes)?
                 }
                 NodeOutput::ChargeNeeded { payload_hash } => {
-                    self.charge(now, setup, book, payload_hash, out)?
+                    self.charge(now, setup, ledger, payload_hash, out)?
                 }
-                NodeOutput::Opened { sum, survivors, .. } => self.opened(&sum, survivors)?,
+                NodeOutput::Opened { sum, survivors, .. } => self.apply_sum(&sum, survivors)?,
                 NodeOutput::Certified(qc) => {
-                    self.certified(qc, out)?;
+                    self.commit_certified_state(qc, out)?;
                     continue;
                 }
                 NodeOutput::Aborted(abort) => {
@@ -298,13 +300,17 @@ impl ActiveJob {
                     return Ok(());
                 }
             };
-            self.carry_out(now, setup, book, next, out)?;
+            self.process_outputs(now, setup, ledger, next, out)?;
         }
         Ok(())
     }
 
     /// Computes the lanes of this attempt's vector, before masking.
-    fn train(&mut self, setup: &Setup, out: &mut Vec<Output>) -> Result<Lanes, AttemptFailure> {
+    fn compute_contribution(
+        &mut self,
+        setup: &EngineSetup,
+        out: &mut Vec<Output>,
+    ) -> Result<Lanes, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         if running.attempt_kind == AttemptKind::Empty {
             let round = running.round;
@@ -314,7 +320,7 @@ impl ActiveJob {
         let exact = running.operation.release().is_none()
             && running.operation.version.repeats_exact_rounds();
         let exact =
-            exact.then(|| exact::seed(&setup.identity, &self.job.hash(), &self.state_hash()));
+            exact.then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
         let mut rng = match exact {
             Some(seed) => exact::randomness(seed),
             None => (setup.randomness)().map_err(training_failed)?,
@@ -325,17 +331,17 @@ impl ActiveJob {
             && let Some(lanes) = running.operation.unpack(&cached.lanes)
         {
             out.push(Output::Note("the round is repeated; the same vector is sent again".into()));
-            (running.client_state, running.vector) =
-                (cached.client_state.clone(), cached.name.clone());
+            (running.client_state, running.vector_digest) =
+                (cached.client_state.clone(), cached.digest.clone());
             return Ok(lanes);
         }
         let operation = &running.operation;
         let noise = self.noise_pool.take(operation, &setup.randomness).map_err(training_failed)?;
         let vector = match &mut self.input {
-            Input::Sums(sums) => {
-                return contribution::counted(operation, sums, noise).map_err(training_failed);
+            JobInput::Sums(sums) => {
+                return contribution::query_vector(operation, sums, noise).map_err(training_failed);
             }
-            Input::Rows(table) => {
+            JobInput::Rows(table) => {
                 let lanes = contribution::analysis_vector(
                     (self.job.spec(), self.job.plan()),
                     operation,
@@ -346,9 +352,10 @@ impl ActiveJob {
                 );
                 MaskableVector::from(lanes.map_err(training_failed)?)
             }
-            Input::Records { data, trainer, cache } => {
+            JobInput::Records { data, trainer, cache } => {
                 // Use the actual row count: the declared count is in privacy units, each of which may have many rows.
-                let (spec, kind) = (self.job.spec(), contribution::of(operation.operation));
+                let (spec, kind) =
+                    (self.job.spec(), contribution::for_operation(operation.operation));
                 let cached_rows = match kind.constant_time_rows(spec, operation, data.len() as u64)
                 {
                     planned @ 1.. if setup.constant_time => cache
@@ -357,9 +364,9 @@ impl ActiveJob {
                     _ => data.len(),
                 };
                 let training_rounds_before = self.job.plan().schedule.trained_in(running.round);
-                let job = Some((&self.job, usize::from(self.me.0)));
-                let vector = contribution::make(
-                    Attempt { operation, training_rounds_before, job, cached_rows },
+                let job = Some((&self.job, usize::from(self.own_index.0)));
+                let vector = contribution::compute_lanes(
+                    AttemptContext { operation, training_rounds_before, job, cached_rows },
                     data,
                     trainer.as_mut(),
                     &self.state,
@@ -374,8 +381,15 @@ impl ActiveJob {
                         contribution::padding::missing_rows((spec, operation), table, vector.rows)
                     {
                         let trainer = trainer.as_mut();
-                        constant_time::spend(rest, operation, data, trainer, &self.state, &mut rng)
-                            .map_err(training_failed)?;
+                        constant_time::compute_padding(
+                            rest,
+                            operation,
+                            data,
+                            trainer,
+                            &self.state,
+                            &mut rng,
+                        )
+                        .map_err(training_failed)?;
                     }
                 }
                 vector
@@ -385,9 +399,17 @@ impl ActiveJob {
         if let Some(seed) = exact {
             let lanes = Zeroizing::new(operation.pack(&vector.lanes));
             let (round, dataset) = (running.round, self.dataset_version.clone());
-            let (name, client_state) = (exact::name(&seed, &lanes), running.client_state.clone());
-            running.vector.clone_from(&name);
-            self.noise_pool.cache(CachedVector { seed, round, dataset, lanes, client_state, name });
+            let (name, client_state) =
+                (exact::vector_digest(&seed, &lanes), running.client_state.clone());
+            running.vector_digest.clone_from(&name);
+            self.noise_pool.cache(CachedVector {
+                seed,
+                round,
+                dataset,
+                lanes,
+                client_state,
+                digest: name,
+            });
         }
         if vector.non_finite > 0 {
             let text = format!(
@@ -403,14 +425,14 @@ impl ActiveJob {
     fn charge(
         &mut self,
         now: &Now,
-        setup: &Setup,
-        book: &mut Book,
+        setup: &EngineSetup,
+        ledger: &mut BudgetLedger,
         payload: Digest,
         out: &mut Vec<Output>,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let (hex, dataset) = (self.hex(), self.manifest().spec.dataset.clone());
-        if let Some(table) = self.hold_on_to_table() {
-            out.push(Output::Persist(Record::HeldOut { job: hex.clone(), table }));
+        if let Some(table) = self.pin_table() {
+            out.push(Output::Persist(StateChange::HeldOut { job: hex.clone(), table }));
         }
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
         let kind = running.operation.operation;
@@ -428,14 +450,14 @@ impl ActiveJob {
             params: running.params.to_string(),
             ctx: running.machine.ctx().to_string(),
             payload: payload.to_string(),
-            vector: running.vector.clone(),
+            vector: running.vector_digest.clone(),
             empty: running.attempt_kind == AttemptKind::Empty,
         };
         // Charge even without a cost, because the budget ledger also records uploads.
-        let is_exact = !running.vector.is_empty();
-        let entry = book.charge(&dataset, charge, cost, &now.0, &setup.identity).map_err(|e| {
+        let is_exact = !running.vector_digest.is_empty();
+        let entry = ledger.charge(&dataset, charge, cost, &now.0, &setup.identity).map_err(|e| {
             let code = match e {
-                BookError::AlreadyCharged { .. } if is_exact => {
+                BudgetError::AlreadyCharged { .. } if is_exact => {
                     let text = format!(
                         "{e}. Without noise a round is repeated only with the same vector: two sums would differ by \
                          what has changed. If {dataset}, this software or the device that trains has changed since, \
@@ -443,7 +465,7 @@ impl ActiveJob {
                     );
                     return AttemptFailure(ReportCode::AttemptSpent, text);
                 }
-                BookError::AlreadyCharged { .. } => ReportCode::AttemptSpent,
+                BudgetError::AlreadyCharged { .. } => ReportCode::AttemptSpent,
                 _ => ReportCode::BudgetSpent,
             };
             AttemptFailure(code, e.to_string())
@@ -454,10 +476,11 @@ impl ActiveJob {
         {
             client_state.propose(running.round, running.machine.ctx(), value);
             let client_state = client_state.encode();
-            out.push(Output::Persist(Record::ClientState { job: hex.clone(), client_state }));
+            out.push(Output::Persist(StateChange::ClientState { job: hex.clone(), client_state }));
         }
-        out.push(Output::Persist(Record::Book(entry)));
-        let (rdp, epsilon_spent) = book.spent_with(&dataset, &hex).unwrap_or((0.0, None));
+        out.push(Output::Persist(StateChange::Ledger(entry)));
+        let (rdp, epsilon_spent) =
+            ledger.latest_cost_and_epsilon(&dataset, &hex).unwrap_or((0.0, None));
         out.push(Output::Audit(Event::Release {
             job: hex,
             round: running.round,
@@ -471,23 +494,23 @@ impl ActiveJob {
     }
 
     /// Records that the running attempt's vector was sent completely.
-    pub(in crate::engine) fn uploaded(
+    pub(in crate::engine) fn confirm_upload(
         &mut self,
         now: &Now,
-        setup: &Setup,
-        book: &mut Book,
+        setup: &EngineSetup,
+        ledger: &mut BudgetLedger,
         out: &mut Vec<Output>,
     ) {
         let Some(running) = &self.running else { return };
-        match book.sent(&self.hex(), running.number(), &now.0, &setup.identity) {
-            Ok(entry) => out.extend(entry.map(|entry| Output::Persist(Record::Book(entry)))),
+        match ledger.mark_sent(&self.hex(), running.number(), &now.0, &setup.identity) {
+            Ok(entry) => out.extend(entry.map(|entry| Output::Persist(StateChange::Ledger(entry)))),
             // This is harmless, because the attempt is already charged.
             Err(error) => out.push(Output::Note(error.to_string())),
         }
     }
 
     /// Recomputes the state from the published sum and signs the result.
-    fn opened(
+    fn apply_sum(
         &mut self,
         sum: &Lanes,
         survivors: NodeSet,
@@ -511,12 +534,17 @@ impl ActiveJob {
     }
 
     /// A result quorum has signed: the provisional state becomes the state.
-    fn certified(&mut self, qc: ResultQc, out: &mut Vec<Output>) -> Result<(), AttemptFailure> {
-        let number = self.running.as_ref().map(Running::number);
+    fn commit_certified_state(
+        &mut self,
+        qc: ResultQc,
+        out: &mut Vec<Output>,
+    ) -> Result<(), AttemptFailure> {
+        let number = self.running.as_ref().map(RunningAttempt::number);
         let survivors = self.running.as_mut().and_then(|r| r.survivors.take());
         let provisional = self.running.as_mut().and_then(|r| r.provisional.take());
         let Some((next, _)) = provisional.filter(|(_, hash)| *hash == qc.state_hash) else {
-            let text = "the certified state differs from the one that this node computed".to_owned();
+            let text =
+                "the certified state differs from the one that this node computed".to_owned();
             return Err(AttemptFailure(ReportCode::StateMismatch, text));
         };
         let (state, certificate) = (next.encode(), qc.encode());
@@ -525,7 +553,7 @@ impl ActiveJob {
         self.running = None;
         let client_state = self.settle_client_state();
         let job = self.hex();
-        out.push(Output::Persist(Record::State { job, state, certificate, client_state }));
+        out.push(Output::Persist(StateChange::State { job, state, certificate, client_state }));
         if let (Some((round, attempt)), Some(survivors)) = (number, survivors) {
             let survivors = survivors.iter().map(|node| self.agency_name(node)).collect();
             let job = self.hex();

@@ -6,31 +6,31 @@
 
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_wire::limits::MAX_SOURCE_BYTES;
-use tributary_wire::session::{FromNode, JobAnswer, JobReply, Signed};
+use tributary_wire::session::{FromNode, JobAnswer, JobReply, SignedJson};
 
 use super::ActiveJob;
-use crate::consent::Grounds;
+use crate::consent::ApprovalBasis;
 use crate::engine::{Engine, Output};
 
 /// A statement with its signature.
-pub(in crate::engine) struct Source {
+pub(in crate::engine) struct SignedStatement {
     text: String,
     signature: [u8; 64],
 }
 
 impl Engine {
     /// Signs the source statement of a job. If that fails, the job runs without one.
-    pub(in crate::engine) fn source_of(
+    pub(in crate::engine) fn sign_source_statement(
         &self,
         job: &ActiveJob,
-        grounds: &Grounds,
+        grounds: &ApprovalBasis,
         out: &mut Vec<Output>,
-    ) -> Option<Source> {
+    ) -> Option<SignedStatement> {
         let spec = job.job.spec();
         let (approval, study, until) = match grounds {
-            Grounds::Policy | Grounds::Automatic => (ApprovalKind::Policy, None, None),
-            Grounds::Steward { expires, .. } => (ApprovalKind::Steward, None, Some(expires)),
-            Grounds::Study { expires, .. } => {
+            ApprovalBasis::Policy | ApprovalBasis::Automatic => (ApprovalKind::Policy, None, None),
+            ApprovalBasis::Steward { expires, .. } => (ApprovalKind::Steward, None, Some(expires)),
+            ApprovalBasis::Study { expires, .. } => {
                 (ApprovalKind::Study, spec.study.clone(), Some(expires))
             }
         };
@@ -39,7 +39,7 @@ impl Engine {
             job: job.hex(),
             agency: self.setup.agency.clone(),
             dataset: spec.dataset.clone(),
-            card: self.card(&spec.dataset).map(hex::encode),
+            card: self.card_hash(&spec.dataset).map(hex::encode),
             dataset_version: job.dataset_version.clone(),
             approval,
             study,
@@ -47,24 +47,22 @@ impl Engine {
         };
         let problem = match statement.sign(&self.setup.identity) {
             Ok((text, signature)) if text.len() <= MAX_SOURCE_BYTES => {
-                return Some(Source { text, signature });
+                return Some(SignedStatement { text, signature });
             }
             Ok((text, _)) => format!("it is too large ({} bytes)", text.len()),
             Err(error) => error.to_string(),
         };
         let name = &spec.name;
-        out.push(Output::Note(format!(
-            "job {name} runs without a source statement: {problem}"
-        )));
+        out.push(Output::Note(format!("job {name} runs without a source statement: {problem}")));
         None
     }
 }
 
 impl ActiveJob {
     /// Stores the latest statement, and returns it for the audit log if it changed.
-    pub(in crate::engine) fn state_source(
+    pub(in crate::engine) fn update_source(
         &mut self,
-        source: Option<Source>,
+        source: Option<SignedStatement>,
     ) -> Option<SignedSource> {
         let before = std::mem::replace(&mut self.source, source);
         let source = self.source.as_ref()?;
@@ -80,8 +78,8 @@ impl ActiveJob {
     }
 
     /// Builds the acceptance frame, with the source statement.
-    pub(in crate::engine) fn accepted(&self) -> Output {
-        let signed = |source: &Source| Signed {
+    pub(in crate::engine) fn acceptance(&self) -> Output {
+        let signed = |source: &SignedStatement| SignedJson {
             text: source.text.clone().into_bytes(),
             signature: source.signature,
         };

@@ -4,26 +4,26 @@
 //! in chunks before the first round and is then persisted. A node that disconnects or crashes during the transfer
 //! receives it again, and joins no round until then. This module does no file I/O.
 
-use tributary_job::{Manifest, Origin, StartError};
+use tributary_job::{Manifest, Predecessor, StartError};
 use tributary_wire::session::{JobOffer, ReportCode, StateChunk};
 
 use super::ActiveJob;
 use super::transfer::Transfer;
 use crate::engine::error::RestoreError;
-use crate::engine::{Output, Record};
+use crate::engine::{Output, StateChange};
 
 /// Whether a job's initial state is available.
 pub(in crate::engine) enum InitialState {
     /// The initial state has arrived, or the job has advanced beyond it.
-    Here,
+    Available,
     /// The initial state is expected from the job named in the latest offer. `None` until an offer arrives.
-    Awaited(Option<Box<Origin>>),
+    Awaited(Option<Box<Predecessor>>),
 }
 
 impl InitialState {
     /// Returns the status for a newly accepted job.
-    pub(in crate::engine) fn of(manifest: &Manifest) -> Self {
-        if manifest.start.is_some() { Self::Awaited(None) } else { Self::Here }
+    pub(in crate::engine) fn from_manifest(manifest: &Manifest) -> Self {
+        if manifest.start.is_some() { Self::Awaited(None) } else { Self::Available }
     }
 }
 
@@ -34,11 +34,11 @@ impl InitialState {
 pub(in crate::engine) fn origin(
     manifest: &Manifest,
     offer: &JobOffer,
-) -> Result<Option<Origin>, StartError> {
+) -> Result<Option<Predecessor>, StartError> {
     match (&manifest.start, &offer.start) {
         (None, _) => Ok(None),
         (Some(_), Some(other)) => {
-            Origin::of(manifest, &other.manifest, &other.certificate).map(Some)
+            Predecessor::verify(manifest, &other.manifest, &other.certificate).map(Some)
         }
         (Some(start), None) => {
             Err(StartError(format!("job {} did not come with the offer", start.job)))
@@ -48,12 +48,12 @@ pub(in crate::engine) fn origin(
 
 impl ActiveJob {
     /// Whether no round can begin here because the job's first state is still to come.
-    pub(in crate::engine) fn lacks_start(&self) -> bool {
+    pub(in crate::engine) fn lacks_initial_state(&self) -> bool {
         matches!(self.initial_state, InitialState::Awaited(_))
     }
 
     /// Records the origin job from an offer.
-    pub(in crate::engine) fn expect_start(&mut self, origin: Option<Origin>) {
+    pub(in crate::engine) fn expect_start(&mut self, origin: Option<Predecessor>) {
         if let (InitialState::Awaited(awaited), Some(origin)) = (&mut self.initial_state, origin) {
             *awaited = Some(Box::new(origin));
         }
@@ -66,9 +66,13 @@ impl ActiveJob {
 
     /// Handles the next chunk of the initial state. The state is sent again after a reconnection, and is ignored if it
     /// has already arrived.
-    pub(in crate::engine) fn start_chunk(&mut self, chunk: &StateChunk, out: &mut Vec<Output>) {
+    pub(in crate::engine) fn handle_initial_chunk(
+        &mut self,
+        chunk: &StateChunk,
+        out: &mut Vec<Output>,
+    ) {
         let InitialState::Awaited(Some(origin)) = &self.initial_state else { return };
-        let arrived = match Transfer::take(&mut self.transfer, chunk, origin.job()) {
+        let arrived = match Transfer::receive_chunk(&mut self.transfer, chunk, origin.job()) {
             Ok(None) => return,
             Ok(Some(arrived)) => origin.model(&arrived.state),
             Err(error) => Err(StartError(error.to_string())),
@@ -78,13 +82,16 @@ impl ActiveJob {
             Ok(first) => {
                 let text = format!("the job begins with the model of job {}", origin.job().hash());
                 out.push(Output::Note(text));
-                out.push(Output::Persist(Record::Start { job: self.hex(), state: first.encode() }));
+                out.push(Output::Persist(StateChange::Start {
+                    job: self.hex(),
+                    state: first.encode(),
+                }));
                 self.state = first;
-                self.initial_state = InitialState::Here;
+                self.initial_state = InitialState::Available;
             }
             Err(error) => {
                 self.transfer = None;
-                self.report(ReportCode::StateMismatch, &error.to_string(), out);
+                self.report_failure(ReportCode::StateMismatch, &error.to_string(), out);
             }
         }
     }
@@ -96,7 +103,7 @@ impl ActiveJob {
             return Err(RestoreError::FirstStateHasRounds);
         }
         self.state = state;
-        self.initial_state = InitialState::Here;
+        self.initial_state = InitialState::Available;
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use tributary_wire::session::{ReportCode, StateChunk};
 
 use super::ActiveJob;
 use crate::engine::error::TransferError;
-use crate::engine::{Output, Record};
+use crate::engine::{Output, StateChange};
 
 /// A state that is arriving in pieces.
 pub(in crate::engine) struct Transfer {
@@ -20,7 +20,7 @@ pub(in crate::engine) struct Transfer {
 }
 
 /// A state that has arrived.
-pub(in crate::engine) struct Arrived {
+pub(in crate::engine) struct ReceivedState {
     pub(in crate::engine) state: Vec<u8>,
     pub(in crate::engine) certificate: Vec<u8>,
 }
@@ -28,18 +28,18 @@ pub(in crate::engine) struct Arrived {
 impl Transfer {
     /// Adds the next chunk, and returns the state once it is complete. The certificate comes first and is verified
     /// before any data is buffered. The plan limits the size, so chunks cannot exhaust memory.
-    pub(in crate::engine) fn take(
+    pub(in crate::engine) fn receive_chunk(
         running: &mut Option<Self>,
         chunk: &StateChunk,
         job: &Job,
-    ) -> Result<Option<Arrived>, TransferError> {
-        let (least, most) = job.state_bytes();
+    ) -> Result<Option<ReceivedState>, TransferError> {
+        let (min_bytes, max_bytes) = job.state_bytes();
         let pieces = |bytes: usize| bytes.div_ceil(MAX_STATE_CHUNK_BYTES);
         if let Some(certificate) = &chunk.certificate {
             ResultQc::decode_verified(certificate, job.roster())?;
-            let fits = (pieces(least)..=pieces(most)).contains(&(chunk.count as usize));
+            let fits = (pieces(min_bytes)..=pieces(max_bytes)).contains(&(chunk.count as usize));
             if chunk.index != 0 || !fits {
-                return Err(TransferError::PieceCount { count: chunk.count, max_bytes: most });
+                return Err(TransferError::PieceCount { count: chunk.count, max_bytes: max_bytes });
             }
             let (job, count, certificate) = (chunk.job, chunk.count, certificate.clone());
             *running = Some(Self { job, count, next: 0, bytes: Vec::new(), certificate });
@@ -47,41 +47,50 @@ impl Transfer {
         let Some(transfer) = running.as_mut().filter(|transfer| transfer.job == chunk.job) else {
             return Err(TransferError::MissingCertificate);
         };
-        if chunk.index != transfer.next || transfer.bytes.len() + chunk.data.len() > most {
+        if chunk.index != transfer.next || transfer.bytes.len() + chunk.data.len() > max_bytes {
             return Err(TransferError::OutOfOrder(chunk.index));
         }
         transfer.bytes.extend_from_slice(&chunk.data);
         transfer.next += 1;
         let done = running.take_if(|transfer| transfer.next >= transfer.count);
-        Ok(done.map(|done| Arrived { state: done.bytes, certificate: done.certificate }))
+        Ok(done.map(|done| ReceivedState { state: done.bytes, certificate: done.certificate }))
     }
 }
 
 impl ActiveJob {
-    pub(in crate::engine) fn state_chunk(&mut self, chunk: &StateChunk, out: &mut Vec<Output>) {
+    pub(in crate::engine) fn handle_state_chunk(
+        &mut self,
+        chunk: &StateChunk,
+        out: &mut Vec<Output>,
+    ) {
         match self.take_chunk(chunk) {
             Ok(None) => {}
-            Ok(Some(Arrived { state, certificate })) => {
+            Ok(Some(ReceivedState { state, certificate })) => {
                 let round = self.state.completed;
                 out.push(Output::Note(format!("caught up with the job at round {round}")));
                 // A vector whose certificate this node missed may be in the sum all the same.
                 let client_state = self.settle_client_state();
                 let job = self.hex();
-                out.push(Output::Persist(Record::State { job, state, certificate, client_state }));
+                out.push(Output::Persist(StateChange::State {
+                    job,
+                    state,
+                    certificate,
+                    client_state,
+                }));
             }
             Err(error) => {
                 self.transfer = None;
-                self.report(ReportCode::StateMismatch, &error.to_string(), out);
+                self.report_failure(ReportCode::StateMismatch, &error.to_string(), out);
             }
         }
     }
 
-    fn take_chunk(&mut self, chunk: &StateChunk) -> Result<Option<Arrived>, TransferError> {
-        let Some(done) = Transfer::take(&mut self.transfer, chunk, &self.job)? else {
+    fn take_chunk(&mut self, chunk: &StateChunk) -> Result<Option<ReceivedState>, TransferError> {
+        let Some(done) = Transfer::receive_chunk(&mut self.transfer, chunk, &self.job)? else {
             return Ok(None);
         };
         self.abandon_round();
-        self.adopt(&done.state, &done.certificate)?;
+        self.adopt_state(&done.state, &done.certificate)?;
         Ok(Some(done))
     }
 }

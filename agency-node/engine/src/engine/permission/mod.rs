@@ -12,21 +12,21 @@ use tributary_secagg::messages::Kind;
 use tributary_wire::session::{RefusalCode, ReportCode, ToNode};
 
 use super::job::ActiveJob;
-use super::{DatasetSource, Engine, Now, Output, Record, reply};
+use super::{DatasetSource, Engine, Now, Output, StateChange, reply};
 use crate::audit::{self, Event};
-use crate::book::JobCost;
-use crate::consent::studies::card_of;
-use crate::consent::{Case, Grounds, Verdict, VersionError, judge, pins};
-use crate::engine::admission::deferral::{Deferral, does_not_fit};
+use crate::budget_ledger::JobCost;
+use crate::consent::studies::read_card;
+use crate::consent::{ApprovalBasis, JobCase, Verdict, VersionError, judge, pins};
+use crate::engine::admission::deferral::{Deferral, schema_mismatch};
 use crate::policy::Refusal;
 use crate::policy::RosterTrust;
 
 /// The messages that the aggregator sends after an attempt's upload.
-const LAST_STEPS: [Kind; 5] =
+const POST_UPLOAD_MESSAGES: [Kind; 5] =
     [Kind::SurvivorManifest, Kind::SurvivorQc, Kind::SumChunk, Kind::RoundResult, Kind::ResultQc];
 
 /// Approximate size of a job's budget ledger and audit log entries, in bytes.
-pub(super) const OF_ENTRIES: usize = 4096;
+pub(super) const JOB_ENTRY_BYTES: usize = 4096;
 
 /// A job whose approval is checked.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ impl Engine {
     /// might allow something that was just forbidden.
     pub fn suspend(&mut self, problem: &str) {
         self.setup.policy.approval.suspended = Some(problem.to_owned());
-        self.told_studies.look_again();
+        self.study_replies.invalidate();
     }
 
     /// Returns whether the driver must reload the stewards' decisions before passing this frame. The final messages of
@@ -56,7 +56,7 @@ impl Engine {
             ToNode::Checkpoint(_) => false,
             ToNode::Secagg(frame) => !self.jobs.get(&frame.job).is_some_and(|job| {
                 let kind = || ServerMessage::decode(&frame.frame, &job.limits()).map(|m| m.kind());
-                job.has_paid() && kind().is_ok_and(|kind| LAST_STEPS.contains(&kind))
+                job.is_charged() && kind().is_ok_and(|kind| POST_UPLOAD_MESSAGES.contains(&kind))
             }),
             _ => true,
         }
@@ -71,10 +71,10 @@ impl Engine {
 
     /// Abandons the running attempts because this node cannot write its state, so that other parties do not wait for
     /// them.
-    pub fn cannot_write(&mut self) -> Vec<Output> {
+    pub fn handle_write_failure(&mut self) -> Vec<Output> {
         let mut out = Vec::new();
         for job in self.jobs.iter_mut().filter(|job| job.running.is_some()) {
-            job.report(ReportCode::DiskError, "this node cannot write its state", &mut out);
+            job.report_failure(ReportCode::DiskError, "this node cannot write its state", &mut out);
         }
         out
     }
@@ -84,7 +84,7 @@ impl Engine {
         &self,
         now: &Now,
         query: &ApprovalQuery<'_>,
-    ) -> Result<Grounds, Deferral> {
+    ) -> Result<ApprovalBasis, Deferral> {
         self.check_withdrawn(&query.job.spec().dataset)?;
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
@@ -96,23 +96,24 @@ impl Engine {
             version.unwrap_or_else(|| Err(VersionError::UnknownDataset(spec.dataset.clone())))
         };
         let hash = job.hash().to_string();
-        let year = || self.book.year_with_new(&spec.dataset, &hash, cost?, now.time());
-        let of_study = |key: &str| self.book.study_with_new(&spec.dataset, key, &hash, cost?);
-        let case = Case {
+        let year = || self.ledger.yearly_epsilon_with_job(&spec.dataset, &hash, cost?, now.time());
+        let study_epsilon =
+            |key: &str| self.ledger.study_epsilon_with_job(&spec.dataset, key, &hash, cost?);
+        let case = JobCase {
             agency: &self.setup.agency,
             job: &hash,
             spec,
             releases: &job.plan().kinds(),
             epsilon,
             rounds: job.plan().rounds,
-            year: &year,
+            yearly_epsilon: &year,
             now: now.time(),
             dataset_version: &version,
-            card: &|| card_of(&self.cards, &spec.dataset),
-            of_study: &of_study,
+            card: &|| read_card(&self.cards, &spec.dataset),
+            study_epsilon: &study_epsilon,
         };
         let deferral = |code, local| Deferral { local, ..Refusal::new(code, "").into() };
-        Err(match judge(&self.setup.policy, &self.consent, &case) {
+        Err(match judge_job(&self.setup.policy, &self.consent, &case) {
             Verdict::Granted(grounds) => match (loaded, grounds.approved_version()) {
                 (Some(loaded), Some((_, version))) if loaded != version => {
                     Deferral::unreadable(format!(
@@ -123,8 +124,8 @@ impl Engine {
                 }
                 _ => return Ok(grounds),
             },
-            Verdict::Waits(local) => {
-                Deferral { for_steward: true, ..deferral(RefusalCode::NotApproved, local) }
+            Verdict::Pending(local) => {
+                Deferral { needs_steward: true, ..deferral(RefusalCode::NotApproved, local) }
             }
             Verdict::Unreadable(local) => Deferral::unreadable(local),
             Verdict::Refused(local) => {
@@ -133,24 +134,25 @@ impl Engine {
             }
             Verdict::Excluded(local) => deferral(RefusalCode::PolicyTerms, local),
             Verdict::NotCovered(local) => deferral(RefusalCode::UnknownStudy, local),
-            Verdict::Outside(local) => deferral(RefusalCode::OutsideProject, local),
-            Verdict::Concealed(local) => Deferral { local, ..does_not_fit().into() },
+            Verdict::OutsideProject(local) => deferral(RefusalCode::OutsideProject, local),
+            Verdict::HiddenColumn(local) => Deferral { local, ..schema_mismatch().into() },
         })
     }
 
     /// Checks whether a job in progress may continue, ignoring the permitted hours.
-    fn check_permission(&self, now: &Now, job: &ActiveJob) -> Result<Grounds, Deferral> {
+    fn check_permission(&self, now: &Now, job: &ActiveJob) -> Result<ApprovalBasis, Deferral> {
         self.check_withdrawn(&job.manifest().spec.dataset)?;
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
         job.check_table()?;
-        if let Some(objection) = &job.obstacles.objection {
+        if let Some(objection) = &job.obstacles.policy_violation {
             // The policy may be relaxed again, so the job waits as it would for an approval.
             let local = format!("the policy of this node refuses the job now: {objection}");
             return Err(Deferral { local, ..Refusal::new(RefusalCode::NotApproved, "").into() });
         }
-        let known = |trust| pins::check(trust, &self.consent, &self.setup.agency, job.manifest());
+        let known =
+            |trust| pins::check_roster(trust, &self.consent, &self.setup.agency, job.manifest());
         known(self.setup.policy.roster).map_err(|problem| {
             // A key that conflicts with a pin ends the job, whereas an unknown key can still be pinned.
             let code = match known(RosterTrust::Aggregator) {
@@ -161,14 +163,15 @@ impl Engine {
         })?;
         let (loaded, cost) = (Some(&*job.dataset_version), job.cost.as_ref());
         let query = ApprovalQuery { job: &job.job, epsilon: job.epsilon, cost, loaded };
-        let asks = job.job.spec().query.is_some();
+        let is_query = job.job.spec().query.is_some();
         self.check_approval(now, &query).map_err(|deferral| match deferral.code {
             // The card has hidden a column since the job was accepted. A data steward may still approve this job.
-            RefusalCode::SchemaMismatch if !asks => {
+            RefusalCode::SchemaMismatch if !is_query => {
                 let waits = Refusal::new(RefusalCode::NotApproved, "").into();
-                Deferral { local: deferral.local, for_steward: true, ..waits }
+                Deferral { local: deferral.local, needs_steward: true, ..waits }
             }
-            _ if deferral.for_steward => match self.dataset_version(&job.manifest().spec.dataset) {
+            _ if deferral.needs_steward => match self.dataset_version(&job.manifest().spec.dataset)
+            {
                 Some(Ok(now)) => job.warn_of_other_table(deferral, &now),
                 _ => deferral,
             },
@@ -178,13 +181,13 @@ impl Engine {
 
     /// Moves the sources of retired datasets into `retired_datasets`, out of reach of new jobs, and restores those that
     /// are no longer retired. Sources that running jobs use stay. Returns whether anything moved.
-    pub fn withdraw_retired(
+    pub fn sync_retired_datasets(
         &mut self,
         retired: &BTreeSet<String>,
         retired_datasets: &mut BTreeMap<String, DatasetSource>,
     ) -> bool {
         if self.retired != *retired {
-            self.told_studies.look_again();
+            self.study_replies.invalidate();
         }
         self.retired.clone_from(retired);
         let jobs = self.jobs.iter().chain(self.postponed.iter().map(Box::as_ref));
@@ -196,9 +199,9 @@ impl Engine {
                 moved = true;
             }
         }
-        let back: Vec<_> =
+        let reinstated: Vec<_> =
             retired_datasets.keys().filter(|name| !retired.contains(*name)).cloned().collect();
-        for name in back {
+        for name in reinstated {
             if let Some(source) = retired_datasets.remove(&name) {
                 self.setup.datasets.insert(name, source);
                 moved = true;
@@ -210,13 +213,16 @@ impl Engine {
     /// Answers a repeated offer of a job in progress with its current status.
     pub(super) fn answer_for_job(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
-        match self.check_permission(now, job).and_then(|g| self.hour(now).map_or(Ok(g), Err)) {
-            Ok(grounds) => self.go_on(hash, &grounds, out),
+        match self
+            .check_permission(now, job)
+            .and_then(|g| self.outside_hours(now).map_or(Ok(g), Err))
+        {
+            Ok(grounds) => self.continue_job(hash, &grounds, out),
             // The deferral is repeated in every session but audited only once.
-            Err(deferral) if job.obstacles.stopped_for(&deferral) => {
-                if deferral.for_steward {
+            Err(deferral) if job.obstacles.is_paused_for(&deferral) => {
+                if deferral.needs_steward {
                     // An approval may have been given and have expired in the meantime.
-                    out.push(requested(&job.job, now));
+                    out.push(persist_request(&job.job, now));
                 }
                 out.push(reply(job.hash(), deferral.answer()));
             }
@@ -228,16 +234,16 @@ impl Engine {
     pub fn reconsider(&mut self, now: &Now) -> Vec<Output> {
         let mut out = Vec::new();
         self.end_stuck(now, &mut out);
-        self.consider_again(now, &mut out);
+        self.reconsider_offers(now, &mut out);
         let held: Vec<_> = self.jobs.iter().map(ActiveJob::hash).collect();
         for hash in &held {
             self.reload_dataset(now, hash, &mut out);
             self.reconsider_job(now, hash, &mut out);
         }
-        self.answer_studies_again(now, &mut out);
+        self.refresh_study_replies(now, &mut out);
         let postponed: Vec<_> = self.postponed.iter().map(|job| job.hash()).collect();
         for job in postponed {
-            self.in_slot(&job, |engine| {
+            self.with_job_in_slot(&job, |engine| {
                 engine.reload_dataset(now, &job, &mut out);
                 engine.reconsider_job(now, &job, &mut out);
             });
@@ -253,10 +259,10 @@ impl Engine {
         let running = job.running.is_some();
         match self.check_permission(now, job) {
             Err(deferral) => self.defer(now, hash, &deferral, out),
-            Ok(grounds) => match self.hour(now) {
+            Ok(grounds) => match self.outside_hours(now) {
                 Some(deferral) if !running => self.defer(now, hash, &deferral, out),
                 Some(_) => {}
-                None if job.obstacles.paused.is_some() => self.go_on(hash, &grounds, out),
+                None if job.obstacles.paused.is_some() => self.continue_job(hash, &grounds, out),
                 None => {}
             },
         }
@@ -272,7 +278,7 @@ impl Engine {
     ) -> bool {
         let Some(job) = self.jobs.get(hash) else { return false };
         let deferral = match self.check_permission(now, job) {
-            Ok(_) if begins => self.hour(now),
+            Ok(_) if begins => self.outside_hours(now),
             Ok(_) => None,
             Err(deferral) => Some(deferral),
         };
@@ -289,16 +295,16 @@ impl Engine {
     fn defer(&mut self, now: &Now, hash: &[u8; 32], deferral: &Deferral, out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get_mut(hash) else { return };
         job.abandon_round();
-        if job.obstacles.stopped_for(deferral) {
+        if job.obstacles.is_paused_for(deferral) {
             return;
         }
         job.obstacles.paused = Some(deferral.clone());
         let (hash, name) = (*hash, job.manifest().spec.name.clone());
-        if deferral.for_steward {
-            out.push(requested(&job.job, now));
+        if deferral.needs_steward {
+            out.push(persist_request(&job.job, now));
             if job.manifest().spec.study.is_some() || job.manifest().spec.project.is_some() {
                 // The study's approval may have expired, in which case a data steward is notified of that too.
-                self.told_studies.look_again();
+                self.study_replies.invalidate();
             }
         }
         out.push(Output::Note(format!("job {name} stops: {deferral}")));
@@ -310,17 +316,17 @@ impl Engine {
         out.push(reply(hash, deferral.answer()));
         if !deferral.is_temporary() {
             let outcome = format!("ended here: {}", deferral.local);
-            self.end_here(now, hash, &name, outcome, out);
+            self.end_job_locally(now, hash, &name, outcome, out);
         }
     }
 
     /// Tells the aggregator that a job continues, with its source statement. An audit event precedes this if the job
     /// was paused or the statement changed.
-    fn go_on(&mut self, hash: &[u8; 32], grounds: &Grounds, out: &mut Vec<Output>) {
+    fn continue_job(&mut self, hash: &[u8; 32], grounds: &ApprovalBasis, out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
-        let source = self.source_of(job, grounds, out);
+        let source = self.sign_source_statement(job, grounds, out);
         let Some(job) = self.jobs.get_mut(hash) else { return };
-        let source = job.state_source(source);
+        let source = job.update_source(source);
         let waited = job.obstacles.paused.take().is_some();
         if waited {
             out.push(Output::Note(format!("job {} resumes: {grounds}", job.manifest().spec.name)));
@@ -329,11 +335,11 @@ impl Engine {
             let (job, grounds) = (job.hex(), grounds.to_string());
             out.push(Output::Audit(Event::JobResumed { job, grounds, source }));
         }
-        out.push(job.accepted());
+        out.push(job.acceptance());
     }
 
     /// Closes the job in the budget ledger and erases its keys; it is never accepted again.
-    pub(super) fn end_here(
+    pub(super) fn end_job_locally(
         &mut self,
         now: &Now,
         hash: [u8; 32],
@@ -343,11 +349,11 @@ impl Engine {
     ) {
         let hex = hex::encode(hash);
         let job = self.jobs.get(&hash);
-        if let Some(job) = job.filter(|_| !self.book.uploaded(&hex, 0)) {
-            let bytes = job.job.text().len() + OF_ENTRIES;
-            self.refusals.note_unpaid(now, bytes);
+        if let Some(job) = job.filter(|_| !self.ledger.is_round_charged(&hex, 0)) {
+            let bytes = job.job.text().len() + JOB_ENTRY_BYTES;
+            self.offer_limiter.record_uncharged_job(now, bytes);
         }
-        let entry = match self.book.close(&hex, &now.0, &self.setup.identity) {
+        let entry = match self.ledger.close(&hex, &now.0, &self.setup.identity) {
             Ok(entry) => entry,
             Err(error) => {
                 out.push(Output::Note(error.to_string()));
@@ -355,13 +361,18 @@ impl Engine {
             }
         };
         out.push(Output::Note(format!("job {name} is over: {outcome}")));
-        let (job, said) = (hex.clone(), outcome.clone());
+        let (job, audit_outcome) = (hex.clone(), outcome.clone());
         let keeps = match self.jobs.get(&hash) {
             Some(job) => job.plan().personal.is_some(),
-            None => self.stuck.iter().any(|stuck| stuck.job == hash && stuck.keeps),
+            None => self.stuck.iter().any(|stuck| stuck.job == hash && stuck.keeps_tensors),
         };
-        out.push(Output::Persist(Record::Ended { entry, job: hex, outcome, keeps }));
-        out.push(Output::Audit(Event::JobEnded { job, outcome: said }));
+        out.push(Output::Persist(StateChange::Ended {
+            entry,
+            job: hex,
+            outcome,
+            keeps_tensors: keeps,
+        }));
+        out.push(Output::Audit(Event::JobEnded { job, outcome: audit_outcome }));
         self.jobs.remove(&hash);
         self.stuck.retain(|stuck| stuck.job != hash);
     }
@@ -384,7 +395,7 @@ pub(super) fn job_event(job: &Job) -> audit::event::Job {
 }
 
 /// Persists a job as a request on which stewards may decide.
-pub(super) fn requested(job: &Job, now: &Now) -> Output {
+pub(super) fn persist_request(job: &Job, now: &Now) -> Output {
     let (manifest, at) = (job.text().to_owned(), now.0.clone());
-    Output::Persist(Record::Requested { job: job.hash().to_string(), manifest, at })
+    Output::Persist(StateChange::Requested { job: job.hash().to_string(), manifest, at })
 }

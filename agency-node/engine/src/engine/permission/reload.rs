@@ -7,14 +7,14 @@ use time::Duration;
 
 use super::ApprovalQuery;
 use crate::audit::Event;
-use crate::engine::admission::deferral::{Deferral, UnreadVersion};
+use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
 use crate::engine::{Engine, Now, Output};
 
 /// Pause after the first failure; each further one doubles it.
-const FIRST_PAUSE: Duration = Duration::minutes(1);
+const FIRST_RETRY_DELAY: Duration = Duration::minutes(1);
 
 /// Maximum retry delay.
-const LONGEST_PAUSE: Duration = Duration::hours(1);
+const MAX_RETRY_DELAY: Duration = Duration::hours(1);
 
 impl Engine {
     /// Reloads a dataset that changed during the job, if a steward has approved the new version, so that the job can
@@ -31,23 +31,23 @@ impl Engine {
         }
         let version = version.to_owned();
         let (dataset, was) = (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
-        let hidden = self.hidden(&job.manifest().spec);
+        let hidden = self.hidden_columns(&job.manifest().spec);
         let Some(job) = self.jobs.get_mut(hash) else { return };
-        if job.gives_up_table() {
+        if job.mark_table_changed() {
             return;
         }
-        let failed = job.obstacles.unread.as_mut().filter(|unread| unread.version == version);
-        let mut pause = FIRST_PAUSE;
+        let failed = job.obstacles.unreadable.as_mut().filter(|unread| unread.version == version);
+        let mut pause = FIRST_RETRY_DELAY;
         if let Some(unread) = failed {
             if time < *unread.due.get_or_insert(time + unread.pause) {
                 return;
             }
-            pause = LONGEST_PAUSE.min(unread.pause + unread.pause);
+            pause = MAX_RETRY_DELAY.min(unread.pause + unread.pause);
         }
         let hidden = hidden.map_err(Deferral::from);
         match hidden.and_then(|hidden| job.reload_dataset(&self.setup, &hidden)) {
             Ok(()) => {
-                job.obstacles.unread = None;
+                job.obstacles.unreadable = None;
                 let is = job.dataset_version.clone();
                 out.push(Output::Note(format!(
                     "the dataset {dataset} was read again: version {is}"
@@ -55,7 +55,7 @@ impl Engine {
                 out.push(Output::Audit(Event::DatasetChanged { dataset, was, is }));
             }
             Err(refusal) => {
-                job.obstacles.unread = Some(UnreadVersion { version, pause, due: None });
+                job.obstacles.unreadable = Some(UnreadableVersion { version, pause, due: None });
                 let problem = format!(
                     "the dataset {dataset} has changed and cannot be read again: {refusal}"
                 );

@@ -58,7 +58,9 @@ fn run(
 }
 
 fn paid(f: &Federation) -> Vec<usize> {
-    (0..5).map(|i| charges(&f.book(i)).iter().filter(|charge| !charge.empty).count()).collect()
+    (0..5)
+        .map(|i| charges(&f.ledger_entries(i)).iter().filter(|charge| !charge.empty).count())
+        .collect()
 }
 
 #[test]
@@ -84,7 +86,7 @@ fn an_empty_round_sends_zeros_for_free_and_does_not_look_like_a_restored_backup(
     let (mut f, facts) = federation();
     run(&mut f, &facts, (0, WholeCohort), Some(4));
     let spent = |f: &Federation| -> Vec<_> {
-        f.engines.iter().map(|engine| engine.book().account("d").unwrap().charged()).collect()
+        f.engines.iter().map(|engine| engine.ledger().account("d").unwrap().charged()).collect()
     };
     let before = spent(&f);
     let (server, sum) = run(&mut f, &facts, (1, Empty), None);

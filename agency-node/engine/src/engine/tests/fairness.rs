@@ -40,7 +40,7 @@ fn a_job_whose_model_passes_ends_after_its_verdict_and_gives_the_rest_back() {
     assert_eq!(checked.verdict, Verdict::Pass, "{checked:?}");
     assert!(f.job.plan().is_settled(&state) && f.job.attribution(&state).is_none());
     assert_eq!(compared(&f), BTreeMap::from([("fairness", 1)]));
-    let account = f.engines[0].book().status("d").unwrap();
+    let account = f.engines[0].ledger().status("d").unwrap();
     assert!((account.committed - account.spent).abs() < 1e-9, "{account:?}");
 }
 

@@ -9,8 +9,8 @@ use tributary_training::ReferenceTrainer;
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, JobAnswer, JobEnd, JobOutcome, RefusalDetail, ToNode};
 
-use crate::book::Book;
-use crate::engine::{Engine, MadeTrainer, MakeTrainerError, NewTrainer, Now};
+use crate::budget_ledger::BudgetLedger;
+use crate::engine::{Engine, MakeTrainerError, Now, TrainerHandle, TrainerResult};
 use crate::fixtures::questions::ask;
 use crate::fixtures::{Federation, JOB, policy};
 
@@ -23,8 +23,8 @@ pub(super) fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
     let (mut setup, count) = (federation.setup(0), begun.clone());
     setup.trainers = Box::new(move |model, data, _| {
         count.fetch_add(1, Ordering::Relaxed);
-        let (told, trainer) = (told.clone(), ReferenceTrainer::of(model, data));
-        NewTrainer::Awaited(thread::spawn(move || -> MadeTrainer {
+        let (told, trainer) = (told.clone(), ReferenceTrainer::from_spec(model, data));
+        TrainerHandle::Loading(thread::spawn(move || -> TrainerResult {
             told.lock()
                 .unwrap()
                 .recv()
@@ -32,7 +32,8 @@ pub(super) fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
             Ok(Box::new(trainer))
         }))
     });
-    federation.engines[0] = Engine::new(setup, Book::replay(&federation.book(0)).unwrap());
+    federation.engines[0] =
+        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     (federation, tell, begun)
 }
 
@@ -44,7 +45,7 @@ fn offer(federation: &mut Federation) -> Vec<FromNode> {
 /// Waits for the thread that loads the model.
 pub(super) fn wait(federation: &Federation) {
     for _ in 0..1000 {
-        if !federation.engines[0].makes_trainer() {
+        if !federation.engines[0].is_loading_trainer() {
             return;
         }
         thread::sleep(Duration::from_millis(10));
@@ -112,13 +113,14 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     let is_fetched = Arc::new(AtomicBool::new(false));
     let (mut setup, fetched) = (federation.setup(0), is_fetched.clone());
     setup.trainers = Box::new(move |model, data, _| {
-        NewTrainer::Made(if fetched.load(Ordering::Relaxed) {
-            Ok(Box::new(ReferenceTrainer::of(model, data)))
+        TrainerHandle::Ready(if fetched.load(Ordering::Relaxed) {
+            Ok(Box::new(ReferenceTrainer::from_spec(model, data)))
         } else {
             Err(MakeTrainerError::MissingFile("not in /secret/place".into()))
         })
     });
-    federation.engines[0] = Engine::new(setup, Book::replay(&federation.book(0)).unwrap());
+    federation.engines[0] =
+        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     let JobAnswer::Refused { code, detail, text } = federation.answer(0) else {
         panic!("accepted")
     };

@@ -10,8 +10,10 @@ use tributary_wire::session::{
 };
 
 use crate::audit::Event;
-use crate::book::{Book, BudgetLimit, JobCost, ProtectedUnit};
-use crate::engine::{DatasetProblem, DatasetSource, Engine, NewTrainer, Now, Record, StoredJob};
+use crate::budget_ledger::{BudgetLedger, BudgetLimit, JobCost, ProtectedUnit};
+use crate::engine::{
+    DatasetProblem, DatasetSource, Engine, Now, StateChange, StoredJob, TrainerHandle,
+};
 use crate::fixtures::questions::QUESTION;
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, now};
 
@@ -135,12 +137,12 @@ fn a_file_that_is_replaced_while_it_is_read_does_not_speak_against_the_job() {
             if *left > 0 {
                 *left -= 1;
                 *version.lock().unwrap() = Ok(format!("new {left}"));
-                return Err(DatasetProblem::Misfit("the header has no column x".into()));
+                return Err(DatasetProblem::SchemaMismatch("the header has no column x".into()));
             }
             load(spec)
         });
         setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-        let book = Book::replay(&federation.book(0)).unwrap();
+        let book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
         federation.engines[0] = Engine::new(setup, book);
         let code = match federation.answer(0) {
             JobAnswer::Accepted => None,
@@ -179,11 +181,12 @@ fn a_tensor_librarys_words_stay_here() {
     let mut federation = Federation::new(JOB);
     let mut setup = federation.setup(0);
     setup.trainers = Box::new(|_, _, _| {
-        NewTrainer::Made(Err(crate::engine::MakeTrainerError::Factory(
+        TrainerHandle::Ready(Err(crate::engine::MakeTrainerError::Factory(
             "libtorch at /secret/place".into(),
         )))
     });
-    federation.engines[0] = Engine::new(setup, Book::replay(&federation.book(0)).unwrap());
+    federation.engines[0] =
+        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::Unsupported);
     assert!(!text.to_string().contains("secret"), "{text}");
@@ -197,7 +200,8 @@ fn the_policy_bounds_the_model_before_the_file_is_opened() {
     for source in setup.datasets.values_mut() {
         source.load = Box::new(|_| panic!("opened"));
     }
-    federation.engines[0] = Engine::new(setup, Book::replay(&federation.book(0)).unwrap());
+    federation.engines[0] =
+        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     assert_eq!(code(federation.answer(0)), RefusalCode::PolicyOperation);
 }
 
@@ -205,35 +209,35 @@ fn the_policy_bounds_the_model_before_the_file_is_opened() {
 fn acceptance_is_one_record_and_a_repeated_offer_is_none() {
     let mut federation = Federation::new(JOB);
     assert_eq!(federation.answer(0), JobAnswer::Accepted);
-    let before = federation.engines[0].book().status("d").unwrap();
+    let before = federation.engines[0].ledger().status("d").unwrap();
     assert!(before.committed > 0.0);
     assert_eq!(federation.answer(0), JobAnswer::Accepted);
     let [_, accepted] = federation.persisted[0].as_slice() else { panic!("one record") };
-    assert!(matches!(accepted, Record::Accepted { entry: Some(_), .. }));
-    assert_eq!(federation.engines[0].book().status("d").unwrap(), before);
+    assert!(matches!(accepted, StateChange::Accepted { entry: Some(_), .. }));
+    assert_eq!(federation.engines[0].ledger().status("d").unwrap(), before);
 }
 
 #[test]
 fn a_reservation_that_is_open_already_is_not_made_twice() {
     let mut federation = Federation::new(JOB);
     let setup = federation.setup(0);
-    let mut book = Book::replay(&federation.book(0)).unwrap();
+    let mut book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
     let privacy = federation.job.plan().privacy.as_ref().unwrap();
-    let cost = JobCost::of(privacy, ProtectedUnit::Record, 0).unwrap();
+    let cost = JobCost::from_privacy(privacy, ProtectedUnit::Record, 0).unwrap();
     let job = federation.job.hash().to_string();
     book.reserve("d", &job, &cost, &now().0, &setup.identity).unwrap().unwrap();
     let before = book.status("d").unwrap();
     federation.engines[0] = Engine::new(setup, book);
     assert_eq!(federation.answer(0), JobAnswer::Accepted);
-    assert_eq!(federation.engines[0].book().status("d").unwrap(), before);
-    assert!(matches!(federation.persisted[0][1], Record::Accepted { entry: None, .. }));
+    assert_eq!(federation.engines[0].ledger().status("d").unwrap(), before);
+    assert!(matches!(federation.persisted[0][1], StateChange::Accepted { entry: None, .. }));
 }
 
 #[test]
 fn a_job_that_protects_less_than_the_dataset_needs_is_refused_with_the_reason() {
     let mut federation = Federation::new(JOB);
     let setup = federation.setup(0);
-    let mut book = Book::replay(&[]).unwrap();
+    let mut book = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(20.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
     book.register("d", limit, &now().0, &setup.identity).unwrap();
     federation.engines[0] = Engine::new(setup, book);
@@ -248,7 +252,7 @@ fn a_job_that_protects_less_than_the_dataset_needs_is_refused_with_the_reason() 
 fn a_spent_budget_says_in_the_log_what_would_fit_and_nothing_outside() {
     let mut federation = Federation::new(JOB);
     let setup = federation.setup(0);
-    let mut book = Book::replay(&[]).unwrap();
+    let mut book = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(2.0, 1e-6).unwrap();
     book.register("d", limit, &now().0, &setup.identity).unwrap();
     federation.engines[0] = Engine::new(setup, book);
@@ -259,7 +263,7 @@ fn a_spent_budget_says_in_the_log_what_would_fit_and_nothing_outside() {
     for words in ["the limit is 2.000", "2.000 is left", "fit"] {
         assert!(note.contains(words), "{note}");
     }
-    assert_eq!(federation.engines[0].book().status("d").unwrap().committed, 0.0);
+    assert_eq!(federation.engines[0].ledger().status("d").unwrap().committed, 0.0);
 }
 
 #[test]
@@ -270,7 +274,7 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
         let end = end_of(&federation);
         federation.give(0, end);
         let last = federation.persisted[0].last();
-        assert!(matches!(last, Some(Record::Ended { entry: Some(_), .. })), "{last:?}");
+        assert!(matches!(last, Some(StateChange::Ended { entry: Some(_), .. })), "{last:?}");
         for _ in 0..2 {
             let JobAnswer::Refused { code, text, .. } = federation.answer(0) else {
                 panic!("accepted again")
@@ -329,6 +333,6 @@ fn a_job_that_cannot_be_resumed_is_refused_and_the_node_runs() {
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(code(federation.answer(0)), RefusalCode::Busy);
     federation.give(0, end);
-    assert!(matches!(federation.persisted[0].last(), Some(Record::Ended { .. })));
+    assert!(matches!(federation.persisted[0].last(), Some(StateChange::Ended { .. })));
     assert_eq!(federation.answer(0), JobAnswer::Accepted);
 }

@@ -7,7 +7,7 @@ use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
 use super::scaffold::{client_state, signed, transfer};
-use crate::engine::{AgencyModel, Record, StoredJob};
+use crate::engine::{AgencyModel, StateChange, StoredJob};
 use crate::fixtures::certified::{certify, federation_of, job, open};
 use crate::fixtures::{Federation, sends, stored_jobs};
 
@@ -38,9 +38,11 @@ fn they_move_with_the_certified_state_and_are_durable_before_the_charge() {
     let mut attempt = open(&mut federation, &facts, None);
     for i in 0..5 {
         assert_eq!(client_state(&federation, i), initial, "an open sum is not a certified one");
-        let place = |wanted: fn(&Record) -> bool| federation.persisted[i].iter().position(wanted);
-        let kept = place(|r| matches!(r, Record::ClientState { .. })).unwrap();
-        let charged = |r: &Record| matches!(r, Record::Book(e) if e.kind == "budget-charged");
+        let place =
+            |wanted: fn(&StateChange) -> bool| federation.persisted[i].iter().position(wanted);
+        let kept = place(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
+        let charged =
+            |r: &StateChange| matches!(r, StateChange::Ledger(e) if e.kind == "budget-charged");
         assert!(kept < place(charged).unwrap());
     }
     certify(&mut federation, &mut attempt);
@@ -107,9 +109,12 @@ fn the_whole_model_is_there_when_the_job_is_over() {
     certify(&mut federation, &mut attempt);
     let whole = vec![attempt.next.parameters[0], client_state(&federation, 0)[0]];
     let stored = stored_jobs(&federation.persisted[0]);
-    assert_eq!(AgencyModel::of(&stored[0]).unwrap().parameters, whole);
+    assert_eq!(AgencyModel::from_stored(&stored[0]).unwrap().parameters, whole);
     end(&mut federation, 0);
-    assert!(matches!(federation.persisted[0].last(), Some(Record::Ended { keeps: true, .. })));
+    assert!(matches!(
+        federation.persisted[0].last(),
+        Some(StateChange::Ended { keeps_tensors: true, .. })
+    ));
 }
 
 /// A job that could not be resumed also ends, and its personalised tensors are kept.
@@ -120,7 +125,7 @@ fn a_job_that_is_stuck_keeps_them_too() {
     certify(&mut federation, &mut attempt);
     let manifest = federation.job.text().to_owned();
     let state = federation.persisted[1].iter().rev().find_map(|record| match record {
-        Record::State { state, certificate, .. } => Some((state.clone(), certificate.clone())),
+        StateChange::State { state, certificate, .. } => Some((state.clone(), certificate.clone())),
         _ => None,
     });
     let stored = StoredJob {
@@ -132,14 +137,17 @@ fn a_job_that_is_stuck_keeps_them_too() {
         client_state: None,
         held_out: None,
     };
-    let problem = AgencyModel::of(&stored).err().unwrap();
+    let problem = AgencyModel::from_stored(&stored).err().unwrap();
     assert!(matches!(problem, crate::engine::AgencyModelError::TensorsMissing), "{problem}");
     let mut engine = crate::engine::Engine::new(
         federation.setup(1),
-        crate::book::Book::replay(&federation.book(1)).unwrap(),
+        crate::budget_ledger::BudgetLedger::replay(&federation.ledger_entries(1)).unwrap(),
     );
     assert!(engine.resume(&stored).is_err());
     federation.engines[1] = engine;
     end(&mut federation, 1);
-    assert!(matches!(federation.persisted[1].last(), Some(Record::Ended { keeps: true, .. })));
+    assert!(matches!(
+        federation.persisted[1].last(),
+        Some(StateChange::Ended { keeps_tensors: true, .. })
+    ));
 }

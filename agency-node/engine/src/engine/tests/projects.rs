@@ -6,7 +6,7 @@ use tributary_wire::session::{JobAnswer, RefusalCode, StudyAnswer};
 use super::consent::{Scene, charges, code, up_to_the_charge};
 use super::several_jobs::end as end_job;
 use super::studies::{answer, approve, end, name_in_job, offer, revoke};
-use crate::book::{Book, project_key};
+use crate::budget_ledger::{BudgetLedger, project_key};
 use crate::consent::ANY_VERSION;
 use crate::engine::{Engine, job_cost};
 use crate::fixtures::now;
@@ -133,14 +133,14 @@ fn jobs_of_all_studies_take_no_more_than_their_project_may() {
     let cost = job_cost(&scene.federation.job).unwrap().unwrap();
     let identity = scene.federation.setup(0).identity;
     let with = |jobs: usize| {
-        let mut entries = scene.federation.book(0);
-        let mut book = Book::replay(&entries).unwrap();
+        let mut entries = scene.federation.ledger_entries(0);
+        let mut book = BudgetLedger::replay(&entries).unwrap();
         for job in (0..jobs).map(|job| job.to_string()) {
             let under = (job.as_str(), Some(job.as_str()), Some("cardio"));
             entries.extend(book.reserve_for("d", under, &cost, &now().0, &identity).unwrap());
         }
         // As after a restart.
-        Book::replay(&entries).unwrap()
+        BudgetLedger::replay(&entries).unwrap()
     };
     let taken = |jobs| with(jobs).committed_by_study("d", &project_key("cardio")).unwrap();
     let epsilon = f64::midpoint(taken(2), taken(3));
@@ -154,7 +154,7 @@ fn jobs_of_all_studies_take_no_more_than_their_project_may() {
             true => assert_eq!(scene.answer(), JobAnswer::Accepted),
             false => assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject),
         }
-        let book = scene.federation.engines[0].book();
+        let book = scene.federation.engines[0].ledger();
         assert_eq!(book.committed_by_study("d", &project_key("cardio")), Some(taken(2)));
     }
 }
@@ -166,7 +166,7 @@ fn beside_a_job_of_its_project_a_job_waits_whether_the_epsilon_is_reserved_or_th
     in_project(&mut scene, &charter());
     let cost = job_cost(&scene.federation.job).unwrap().unwrap();
     let identity = scene.federation.setup(0).identity;
-    let mut book = Book::replay(&scene.federation.book(0)).unwrap();
+    let mut book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
     let [one, two] = ["1", "2"].map(|job| {
         book.reserve_for("d", (job, None, Some("cardio")), &cost, &now().0, &identity).unwrap();
         book.committed_by_study("d", &project_key("cardio")).unwrap()
@@ -200,7 +200,7 @@ fn a_study_stands_no_better_than_its_project_and_covers_no_job_outside() {
     assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Waits, "no such project is known");
     let (project, _) = canonical(&charter());
     scene.consent.studies.insert(project.clone(), charter());
-    scene.tell();
+    scene.sync_consent();
     assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Waits);
     approve(&mut scene, &project, ANY_VERSION);
     assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Approved);

@@ -9,9 +9,9 @@ use tributary_training::cache::{CacheStatus, RecordCache};
 use tributary_training::{Batch, ClippedSum, ReferenceTrainer, Rows, Trainer, TrainerError};
 
 use super::stopping::Certified;
-use crate::book::Book;
-use crate::engine::constant_time::spend;
-use crate::engine::{Engine, NewTrainer};
+use crate::budget_ledger::BudgetLedger;
+use crate::engine::constant_time::compute_padding;
+use crate::engine::{Engine, TrainerHandle};
 use crate::fixtures::{Federation, JOB};
 
 const TABLE_ROWS: usize = 992;
@@ -86,10 +86,11 @@ fn work(capacity: usize, training: &str, restart: Option<u32>) -> Vec<(u64, u64)
     let shared = Shared::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, of_trainer) = (federation.setup(0), shared.clone());
     setup.trainers = Box::new(move |model, data, _| {
-        let (inner, shared) = (ReferenceTrainer::of(model, data), of_trainer.clone());
-        NewTrainer::Made(Ok(Box::new(CachingTrainer { inner, shared, writes: true })))
+        let (inner, shared) = (ReferenceTrainer::from_spec(model, data), of_trainer.clone());
+        TrainerHandle::Ready(Ok(Box::new(CachingTrainer { inner, shared, writes: true })))
     });
-    federation.engines[0] = Engine::new(setup, Book::replay(&federation.book(0)).unwrap());
+    federation.engines[0] =
+        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     let mut federation = federation.accepted();
     let epoch = federation.agree(1);
     let mut certified = Certified::first(&federation);
@@ -146,10 +147,11 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
     let (data, _) = Dataset::read_tolerant(format!("x,y,who\n{rows}").as_bytes(), spec).unwrap();
     for stratum in [0..5, 5..10] {
         let shared = Shared::new(Mutex::new((RecordCache::new(10), 0)));
-        let inner = ReferenceTrainer::of(model, spec);
+        let inner = ReferenceTrainer::from_spec(model, spec);
         let mut trainer = CachingTrainer { inner, shared: shared.clone(), writes: true };
         let (state, mut rng) = (job.initial_state(), SecretRng::danger_deterministic([1; 32]));
-        spend((stratum, 200), job.plan().main(), &data, &mut trainer, &state, &mut rng).unwrap();
+        compute_padding((stratum, 200), job.plan().main(), &data, &mut trainer, &state, &mut rng)
+            .unwrap();
         let (cache, lookups) = &*shared.lock().unwrap();
         assert_eq!((*lookups, cache.status().misses), (200, 5));
     }

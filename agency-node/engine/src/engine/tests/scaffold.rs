@@ -7,7 +7,7 @@ use tributary_secagg::{Digest, EpochFacts, NodeIndex, NodeSet, ResultQc, ServerR
 use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ReportCode, StateChunk, ToNode};
 
-use crate::engine::Record;
+use crate::engine::StateChange;
 use crate::fixtures::certified::{certify, federation_of, job, open};
 use crate::fixtures::{Federation, TABLE, sends};
 
@@ -61,10 +61,10 @@ fn a_certified_round_moves_it_in_the_same_record_as_the_state() {
     for i in 0..5 {
         let before = client_state(&federation, i);
         assert!(!is_zero(&before));
-        let last = federation.persisted[i]
-            .iter()
-            .rfind(|record| matches!(record, Record::State { .. } | Record::ClientState { .. }));
-        assert!(matches!(last, Some(Record::State { client_state: Some(_), .. })), "{last:?}");
+        let last = federation.persisted[i].iter().rfind(|record| {
+            matches!(record, StateChange::State { .. } | StateChange::ClientState { .. })
+        });
+        assert!(matches!(last, Some(StateChange::State { client_state: Some(_), .. })), "{last:?}");
         federation.restart(i);
         assert_eq!(client_state(&federation, i), before);
     }
@@ -76,9 +76,11 @@ fn an_abandoned_attempt_leaves_it_as_it_was() {
     let (mut federation, facts) = federation();
     let mut attempt = open(&mut federation, &facts, None);
     for i in 0..5 {
-        let place = |wanted: fn(&Record) -> bool| federation.persisted[i].iter().position(wanted);
-        let control = place(|r| matches!(r, Record::ClientState { .. })).unwrap();
-        let charged = |r: &Record| matches!(r, Record::Book(e) if e.kind == "budget-charged");
+        let place =
+            |wanted: fn(&StateChange) -> bool| federation.persisted[i].iter().position(wanted);
+        let control = place(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
+        let charged =
+            |r: &StateChange| matches!(r, StateChange::Ledger(e) if e.kind == "budget-charged");
         assert!(control < place(charged).unwrap(), "before it is paid for and leaves");
     }
     // One agency loses its session, one is killed, and the others are notified that the attempt ended.
@@ -127,7 +129,7 @@ fn an_agency_that_is_not_among_the_survivors_keeps_its_own() {
 
 /// A certificate of another attempt as a quorum would sign it, the first agency not among them.
 pub(super) fn signed(federation: &Federation, state: &ModelState) -> ResultQc {
-    let survivors = NodeSet::of(5, (1..5).map(NodeIndex));
+    let survivors = NodeSet::from_nodes(5, (1..5).map(NodeIndex));
     let (digest, state_hash) = (Digest([7; 32]), state.hash(&federation.job.hash()));
     let signature = |i: usize| {
         let ack = ResultAck {
@@ -201,7 +203,7 @@ fn a_state_without_a_control_variate_is_refused_and_none_survives_the_job() {
     certify(&mut federation, &mut attempt);
     // A node does not resume without its stored control variate, because zeros would bias every later round.
     let manifest = federation.persisted[1].iter().find_map(|record| match record {
-        Record::Accepted { manifest, .. } => Some(manifest.clone()),
+        StateChange::Accepted { manifest, .. } => Some(manifest.clone()),
         _ => None,
     });
     let stored = crate::engine::StoredJob {
@@ -209,7 +211,9 @@ fn a_state_without_a_control_variate_is_refused_and_none_survives_the_job() {
         epoch: None,
         start: None,
         state: federation.persisted[1].iter().rev().find_map(|record| match record {
-            Record::State { state, certificate, .. } => Some((state.clone(), certificate.clone())),
+            StateChange::State { state, certificate, .. } => {
+                Some((state.clone(), certificate.clone()))
+            }
             _ => None,
         }),
         answered: None,

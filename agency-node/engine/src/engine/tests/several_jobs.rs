@@ -9,7 +9,7 @@ use tributary_wire::session::{
     FromNode, Hello, JobAnswer, JobEnd, JobOutcome, RefusalCode, ToNode,
 };
 
-use crate::book::{Book, BudgetLimit};
+use crate::budget_ledger::{BudgetLedger, BudgetLimit};
 use crate::engine::{Engine, job_cost};
 use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, JOB, identity, now, policy, sends, stored_jobs, withdrawal};
@@ -49,7 +49,7 @@ fn hello(federation: &mut Federation) -> Hello {
 }
 
 /// Returns the jobs for which the first agency replies on reconsidering, and whether it accepts each.
-fn said(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
+fn reconsidered_replies(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
     let answer = |frame| match frame {
         FromNode::JobReply(reply) => (reply.job, reply.answer == JobAnswer::Accepted),
         other => panic!("an answer expected: {other:?}"),
@@ -78,7 +78,8 @@ fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
     }
     assert!(rounds.iter().all(|(_, server, _)| server.survivors() == Some(&NodeSet::full(5))));
     assert_eq!(federation.reports, []);
-    let charged: Vec<_> = charges(&federation.book(0)).into_iter().map(|c| c.job).collect();
+    let charged: Vec<_> =
+        charges(&federation.ledger_entries(0)).into_iter().map(|c| c.job).collect();
     assert_eq!(charged, jobs.map(|job| job.hash().to_string()));
 }
 
@@ -114,7 +115,7 @@ fn a_job_too_many_is_asked_for_again_when_another_is_over() {
 fn memory_and_disk_count_over_all_jobs() {
     let job = Federation::new(JOB).job;
     let (memory, disk) =
-        (resources::most_memory_mib(&job, &two_at_most()), resources::disk_mib(&job));
+        (resources::peak_memory_mib(&job, &two_at_most()), resources::disk_mib(&job));
     for (what, max_memory_mib, max_disk_mib) in
         [("memory", 2 * memory - 1, 2 * disk), ("disk", 2 * memory, 2 * disk - 1)]
     {
@@ -135,15 +136,15 @@ fn reservations_count_together_and_a_job_waits_for_what_another_may_leave() {
     let (first, cost) = (federation.job.clone(), job_cost(&federation.job).unwrap().unwrap());
     // The smallest of these budgets that holds one such job.
     let limits = (1..200).filter_map(|tenths| BudgetLimit::new(f64::from(tenths) / 10.0, 1e-6));
-    let limit = limits.step_by(3).find(|limit| limit.holds(&cost)).unwrap();
-    let mut book = Book::replay(&[]).unwrap();
+    let limit = limits.step_by(3).find(|limit| limit.fits_job(&cost)).unwrap();
+    let mut book = BudgetLedger::replay(&[]).unwrap();
     book.register("d", limit, &now().0, &identity(1)).unwrap();
     federation.engines[0] = Engine::new(federation.setup(0), book);
     let mut federation = federation.taking_two();
     assert_eq!(federation.answer(0), JobAnswer::Accepted);
     next(&mut federation, "01");
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
-    assert_eq!(federation.engines[0].book().account("d").unwrap().open.len(), 1);
+    assert_eq!(federation.engines[0].ledger().account("d").unwrap().open.len(), 1);
     end(&mut federation, &first);
     assert_eq!(federation.answer(0), JobAnswer::Accepted, "nothing was charged");
 }
@@ -151,7 +152,8 @@ fn reservations_count_together_and_a_job_waits_for_what_another_may_leave() {
 #[test]
 fn a_refusal_is_put_off_also_for_a_job_on_another_account() {
     let mut federation = Federation::new(JOB);
-    let (first, mut book) = (federation.job.clone(), Book::replay(&federation.book(0)).unwrap());
+    let (first, mut book) =
+        (federation.job.clone(), BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     book.register("e", BudgetLimit::new(0.01, 1e-6).unwrap(), &now().0, &identity(1)).unwrap();
     let mut setup = federation.setup(0);
     setup.policy = two_at_most();
@@ -193,7 +195,10 @@ fn a_job_that_cannot_be_resumed_holds_up_no_other_that_can() {
     let mut stored = stored_jobs(&federation.persisted[0]);
     stored.sort_by_key(|job| job.hash() == federation.job.hash().0);
     stored[0].epoch = Some(vec![1, 2, 3]);
-    let mut engine = Engine::new(federation.setup(0), Book::replay(&federation.book(0)).unwrap());
+    let mut engine = Engine::new(
+        federation.setup(0),
+        BudgetLedger::replay(&federation.ledger_entries(0)).unwrap(),
+    );
     assert!(engine.resume(&stored[0]).is_err() && engine.resume(&stored[1]).is_ok());
     federation.engines[0] = engine;
     assert_eq!(federation.answer(0), JobAnswer::Accepted);
@@ -205,13 +210,13 @@ fn what_stops_a_job_stops_all_that_it_concerns() {
     let (mut federation, jobs) = two();
     let all = |goes_on| jobs.iter().map(|job| (job.hash().0, goes_on)).collect::<Vec<_>>();
     federation.engines[0].suspend("no policy at x");
-    assert_eq!(said(&mut federation), all(false));
+    assert_eq!(reconsidered_replies(&mut federation), all(false));
     federation.engines[0].set_policy(two_at_most());
-    assert_eq!(said(&mut federation), all(true));
+    assert_eq!(reconsidered_replies(&mut federation), all(true));
     federation.engines[0].set_withdrawals(vec![withdrawal("d")]);
-    assert_eq!(said(&mut federation), all(false));
+    assert_eq!(reconsidered_replies(&mut federation), all(false));
     let engine = &federation.engines[0];
-    assert!(engine.job().is_none() && engine.book().account("d").unwrap().open.is_empty());
+    assert!(engine.job().is_none() && engine.ledger().account("d").unwrap().open.is_empty());
 }
 
 #[test]
@@ -225,7 +230,7 @@ fn as_many_offers_wait_as_can_be_taken_and_no_more_are_accepted() {
             job.hash().0
         });
         federation.engines[0].set_policy(Policy { max_training_jobs: allowed, ..policy() });
-        assert_eq!(said(&mut federation), [(jobs[1], true), (jobs[2], second)]);
+        assert_eq!(reconsidered_replies(&mut federation), [(jobs[1], true), (jobs[2], second)]);
     }
 }
 
@@ -254,17 +259,20 @@ fn a_session_is_replaced_within_an_attempt_only_before_the_upload() {
 #[test]
 fn a_book_that_a_command_has_added_to_is_taken_and_no_other() {
     let (mut federation, _) = two();
-    let mut entries = federation.book(0);
+    let mut entries = federation.ledger_entries(0);
     let limit = BudgetLimit::new(1.0, 1e-6).unwrap();
     let register = |entries: &[_]| {
-        Book::replay(entries).unwrap().register("e", limit, &now().0, &identity(1)).unwrap()
+        BudgetLedger::replay(entries).unwrap().register("e", limit, &now().0, &identity(1)).unwrap()
     };
     let engine = &mut federation.engines[0];
     let mut other = entries[..2].to_vec();
-    assert!(engine.take_changes(&other, Default::default()).is_err(), "shorter");
+    assert!(engine.apply_external_changes(&other, Default::default()).is_err(), "shorter");
     other.push(register(&other));
-    assert!(engine.take_changes(&other, Default::default()).is_err(), "as long, and another");
+    assert!(
+        engine.apply_external_changes(&other, Default::default()).is_err(),
+        "as long, and another"
+    );
     entries.push(register(&entries));
-    engine.take_changes(&entries, Default::default()).unwrap();
-    assert!(engine.book().account("e").is_some() && engine.training_jobs().len() == 2);
+    engine.apply_external_changes(&entries, Default::default()).unwrap();
+    assert!(engine.ledger().account("e").is_some() && engine.training_jobs().len() == 2);
 }

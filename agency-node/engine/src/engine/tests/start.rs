@@ -10,19 +10,19 @@ use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
 use tributary_wire::session::{JobAnswer, JobStart, RefusalCode, ReportCode, StateChunk, ToNode};
 
 use super::scaffold::{signed, together};
-use crate::engine::Record;
+use crate::engine::StateChange;
 use crate::fixtures::certified::{certify, open_from};
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, policy, sends};
 use crate::policy::Policy;
 
 /// A job that is over, at its last certified state.
-struct Old {
+struct FinishedJob {
     federation: Federation,
     state: ModelState,
     certificate: ResultQc,
 }
 
-impl Old {
+impl FinishedJob {
     fn new(job: &str) -> Self {
         let federation = Federation::of_version(job, vec![TABLE.to_owned(); 5], FRESH_VERSION);
         let mut state = federation.job.initial_state();
@@ -40,7 +40,7 @@ impl Old {
         let (old, certificate) = (&self.federation.job, self.certificate.encode());
         next.change(|manifest| {
             manifest.nonce = "01".into();
-            manifest.start = Some(Start::of(old, &certificate).unwrap());
+            manifest.start = Some(Start::from_certificate(old, &certificate).unwrap());
         });
         let manifest = old.text().as_bytes().to_vec();
         next.start = Some(JobStart { manifest, certificate });
@@ -77,13 +77,13 @@ fn round_start(federation: &Federation, facts: &EpochFacts, first: &ModelState) 
 }
 
 fn stored(federation: &Federation) -> usize {
-    let is_start = |record: &&Record| matches!(record, Record::Start { .. });
+    let is_start = |record: &&StateChange| matches!(record, StateChange::Start { .. });
     federation.persisted[0].iter().filter(is_start).count()
 }
 
 #[test]
 fn no_round_begins_before_the_model_is_here() {
-    let old = Old::new(JOB);
+    let old = FinishedJob::new(JOB);
     let mut next = old.next(JOB).accepted();
     let (facts, first) = (next.agree(1), old.first(&next));
     let start = round_start(&next, &facts, &first);
@@ -112,7 +112,7 @@ fn a_node_counts_the_rounds_of_training_as_everybody_does() {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\ndecay = \
                  0.5\nscaffold = true\n\n[privacy]";
     let job = job_without_noise().replace("[privacy]", local);
-    let old = Old::new(JOB);
+    let old = FinishedJob::new(JOB);
     let mut next = old.next(&job.replace("sampling_rate = 0.5", "sampling_rate = 1.0")).accepted();
     let facts = next.agree(1);
     for i in 0..5 {
@@ -133,7 +133,7 @@ fn a_node_counts_the_rounds_of_training_as_everybody_does() {
 fn a_node_that_dies_in_the_middle_of_the_transfer_gets_all_of_it_again() {
     // More than one piece.
     let job = JOB.replace("hidden = []", "hidden = [50000]");
-    let old = Old::new(&job);
+    let old = FinishedJob::new(&job);
     let mut next = old.next(&job);
     let large = Policy { max_parameters: 300_000, ..policy() };
     next.engines[0].set_policy(large.clone());
@@ -153,10 +153,10 @@ fn a_node_that_dies_in_the_middle_of_the_transfer_gets_all_of_it_again() {
 
 #[test]
 fn another_state_is_refused_and_the_right_one_still_taken() {
-    let old = Old::new(JOB);
+    let old = FinishedJob::new(JOB);
     let mut next = old.next(JOB);
     assert_eq!(next.answer(0), JobAnswer::Accepted);
-    let mut other = Old::new(JOB);
+    let mut other = FinishedJob::new(JOB);
     other.state.parameters[0] = 8.5;
     for piece in other.pieces() {
         next.give(0, piece);
@@ -172,16 +172,19 @@ fn another_state_is_refused_and_the_right_one_still_taken() {
 /// Its state has a sum for each of its evaluations.
 #[test]
 fn the_policy_bounds_the_job_to_go_on_from_as_well() {
-    let old = Old::new(&JOB.replace("rounds = 3", "rounds = 200"));
+    let old = FinishedJob::new(&JOB.replace("rounds = 3", "rounds = 200"));
     let JobAnswer::Refused { code, text, .. } = old.next(JOB).answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::PolicyOperation);
-    assert!(text.to_string().contains("the job to continue from: 201 rounds, at most 100"), "{text}");
+    assert!(
+        text.to_string().contains("the job to continue from: 201 rounds, at most 100"),
+        "{text}"
+    );
 }
 
 #[test]
 fn an_offer_that_does_not_show_where_the_job_starts_from_is_refused() {
-    let old = Old::new(JOB);
-    let other = Old::new(&JOB.replace("rounds = 3", "rounds = 4"));
+    let old = FinishedJob::new(JOB);
+    let other = FinishedJob::new(&JOB.replace("rounds = 3", "rounds = 4"));
     let mut next = old.next(JOB);
     for start in [None, other.next(JOB).start] {
         next.start = start;

@@ -10,7 +10,7 @@ use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ReportCode, StateChunk, ToNode};
 
 use crate::audit::Event;
-use crate::book::BookEntry;
+use crate::budget_ledger::BudgetEntry;
 use crate::fixtures::{Federation, JOB, job_without_noise, sends};
 
 /// No model improves by 8 nats, so the second evaluation stops the job, or the first if noise dominates it.
@@ -111,11 +111,13 @@ impl Certified {
 }
 
 pub(super) fn charged(f: &Federation, i: usize) -> Vec<(u32, u16, Operation)> {
-    let book = f.book(i);
+    let book = f.ledger_entries(i);
     let entries = book.iter().map(|e| serde_json::from_value(e.body.clone()).unwrap());
     entries
         .filter_map(|entry| match entry {
-            BookEntry::Charged { charge, .. } => Some((charge.round, charge.attempt, charge.kind)),
+            BudgetEntry::Charged { charge, .. } => {
+                Some((charge.round, charge.attempt, charge.kind))
+            }
             _ => None,
         })
         .collect()
@@ -211,24 +213,24 @@ fn a_state_with_another_history_than_the_certified_one_is_refused() {
 #[test]
 fn a_job_that_ends_early_gives_back_what_it_did_not_use() {
     let mut f = federation(JOB);
-    let open = f.engines[0].book().account("d").unwrap().open.values().next().unwrap();
+    let open = f.engines[0].ledger().account("d").unwrap().open.values().next().unwrap();
     // Six evaluations and the spare attempts that they share.
-    assert_eq!(open.left().unwrap()[&Operation::Evaluation], 16);
+    assert_eq!(open.remaining_releases().unwrap()[&Operation::Evaluation], 16);
     let facts = f.agree(1);
     let mut certified = Certified::first(&f);
-    let reserved = f.engines[0].book().status("d").unwrap().committed;
+    let reserved = f.engines[0].ledger().status("d").unwrap().committed;
     certified.run_until(&mut f, &facts, |_| false);
-    assert_eq!(f.engines[0].book().status("d").unwrap().committed, reserved);
+    assert_eq!(f.engines[0].ledger().status("d").unwrap().committed, reserved);
     let rounds = certified.state.completed;
     let kinds = charged(&f, 0).iter().filter(|c| c.2 == Operation::Evaluation).count();
     assert_eq!(kinds as u32, f.job.plan().schedule.evaluations_in(rounds));
     let end = certified.end(&f);
     f.give(0, end);
-    let after = f.engines[0].book().status("d").unwrap();
+    let after = f.engines[0].ledger().status("d").unwrap();
     // What is committed is what was charged: nothing stays reserved.
     assert!(after.committed < reserved, "{} of {reserved}", after.committed);
     assert!((after.committed - after.spent).abs() < 1e-9, "{after:?}");
-    let account = f.engines[0].book().account("d").unwrap();
+    let account = f.engines[0].ledger().account("d").unwrap();
     assert!(account.open.is_empty());
     assert_eq!(outcomes(&f), ["completed: it no longer improved"]);
 }

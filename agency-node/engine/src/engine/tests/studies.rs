@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{Asked, Study};
+use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, StudyAnswer, ToNode, Welcome};
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use super::consent::{Scene, charges, code, up_to_the_charge};
-use crate::book::Book;
+use crate::budget_ledger::BudgetLedger;
 use crate::consent::statement::parse_time;
 use crate::consent::{ANY_VERSION, Approval, Decision, MAX_WAITING};
-use crate::engine::{Engine, Record, job_cost};
+use crate::engine::{Engine, StateChange, job_cost};
 use crate::fixtures::now;
 use crate::fixtures::questions::{SHOWN, ask, card};
 use crate::fixtures::studies::{canonical, study};
@@ -45,13 +45,13 @@ fn approve_until(scene: &mut Scene, hash: &str, version: &str, end: &str) {
     let approval = Approval::new(("a", hash), ("d", version), "jane", (&now().0, end));
     let approval = approval.sign(&scene.jane).unwrap();
     scene.consent.decide(hash, Decision::Approved { approval });
-    scene.tell();
+    scene.sync_consent();
 }
 
 pub(super) fn revoke(scene: &mut Scene, hash: &str) {
     let (by, at, reason) = ("jane".to_owned(), now().0, "the study was another one".to_owned());
     scene.consent.decide(hash, Decision::Revoked { by, at, reason, message: None });
-    scene.tell();
+    scene.sync_consent();
 }
 
 /// The one answer to a study, and until when it holds.
@@ -72,7 +72,7 @@ pub(super) fn end(scene: &mut Scene, study: &Study) -> Vec<FromNode> {
 }
 
 fn stored(scene: &Scene) -> usize {
-    let is_study = |record: &&Record| matches!(record, Record::StudyOffered { .. });
+    let is_study = |record: &&StateChange| matches!(record, StateChange::StudyOffered { .. });
     scene.federation.persisted[0].iter().filter(is_study).count()
 }
 
@@ -84,7 +84,7 @@ fn a_study_is_stored_and_answered_and_once_more_when_the_answer_changes() {
         assert_eq!(answer(&offer(&mut scene, &study)), (StudyAnswer::Waits, 0));
         scene.federation.engines[0].hello("again");
     }
-    let Some(Record::StudyOffered { study: kept, text: said, .. }) =
+    let Some(StateChange::StudyOffered { study: kept, text: said, .. }) =
         scene.federation.persisted[0].last()
     else {
         panic!("it is not durable")
@@ -94,7 +94,7 @@ fn a_study_is_stored_and_answered_and_once_more_when_the_answer_changes() {
 
     offer(&mut scene, &study);
     scene.consent.studies.insert(hash.clone(), study.clone());
-    scene.tell();
+    scene.sync_consent();
     assert_eq!(scene.federation.reconsider(0), [], "nobody has decided");
     approve(&mut scene, &hash, "v1");
     let until = parse_time(END).unwrap().unix_timestamp().unsigned_abs();
@@ -114,7 +114,7 @@ fn a_study_is_stored_and_answered_and_once_more_when_the_answer_changes() {
     revoke(&mut scene, &hash);
     assert_eq!(answer(&scene.federation.reconsider(0)), (StudyAnswer::Refused, 0));
     let mut sources = BTreeMap::new();
-    scene.federation.engines[0].withdraw_retired(&["d".to_owned()].into(), &mut sources);
+    scene.federation.engines[0].sync_retired_datasets(&["d".to_owned()].into(), &mut sources);
     assert_eq!(answer(&scene.federation.reconsider(0)), (StudyAnswer::UnknownDataset, 0));
     // The next session offers no studies of an unavailable dataset. Older aggregators do not support study answers.
     scene.federation.engines[0].hello("again");
@@ -197,7 +197,7 @@ fn what_is_no_study_for_this_agency_is_neither_kept_nor_answered() {
     };
     assert_eq!(scene.federation.give(0, forged), []);
     // A request dated two days ahead would make the study appear to fit terms that expire before it ends.
-    let late = Asked { on: "2026-01-03".into(), ..study("").asked };
+    let late = StudyRequester { on: "2026-01-03".into(), ..study("").asked };
     for other in [
         Study { asked: late, ..study("Delays") },
         Study { agencies: vec!["b".into()], ..study("Delays") },
@@ -212,7 +212,7 @@ fn what_is_no_study_for_this_agency_is_neither_kept_nor_answered() {
 /// Offers `studies` studies from one requester, each of which notifies the stewards.
 fn ask_often(scene: &mut Scene, by: &str, studies: usize) {
     for i in 0..studies {
-        let asked = Asked { by: by.into(), ..study("").asked };
+        let asked = StudyRequester { by: by.into(), ..study("").asked };
         let study = Study { asked, ..study(&format!("number {i}")) };
         offer(scene, &study);
         let is_kept = stored(scene) > scene.consent.studies.len();
@@ -253,7 +253,7 @@ fn studies_that_are_opened_and_closed_in_a_loop_fill_no_disk() {
         end(&mut scene, &study);
     }
     let forgotten = scene.federation.persisted[0].iter().filter_map(|record| match record {
-        Record::StudyEnded { forgotten, .. } => Some(forgotten.clone()),
+        StateChange::StudyEnded { forgotten, .. } => Some(forgotten.clone()),
         _ => None,
     });
     let forgotten: Vec<String> = forgotten.flatten().collect();
@@ -284,7 +284,7 @@ fn a_job_waits_for_its_study_and_runs_as_soon_as_that_is_approved() {
         panic!("{sent:?}")
     };
     assert_eq!((&job.answer, told.answer), (&JobAnswer::Accepted, StudyAnswer::Approved));
-    let book = scene.federation.book(0);
+    let book = scene.federation.ledger_entries(0);
     assert_eq!(book.last().unwrap().body["study"], hash.as_str());
     // A changed file invalidates the approval. The job pauses, and a steward is immediately notified about the study.
     *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
@@ -310,7 +310,7 @@ fn revoking_a_study_stops_its_running_job_before_the_next_charge() {
     assert_eq!(up_to_the_charge(&mut scene, |scene| revoke(scene, &hash)), 0, "it uploaded");
     assert_eq!(charges(&scene), 0);
     let engine = &scene.federation.engines[0];
-    assert!(engine.job().is_none() && engine.book().committed_by_study("d", &hash) == Some(0.0));
+    assert!(engine.job().is_none() && engine.ledger().committed_by_study("d", &hash) == Some(0.0));
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn three_jobs_take_no_more_than_their_study_may() {
     let identity = scene.federation.setup(0).identity;
     // Builds a ledger with `jobs` open jobs of a study, and computes their total cost.
     let with = |study: &str, jobs: usize| {
-        let mut book = Book::replay(&scene.federation.book(0)).unwrap();
+        let mut book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
         for job in 0..jobs {
             let job = format!("job {job}");
             book.reserve_for("d", (&job, Some(study), None), &cost, &now().0, &identity).unwrap();
@@ -348,7 +348,7 @@ fn three_jobs_take_no_more_than_their_study_may() {
 #[test]
 fn a_question_beside_a_job_takes_from_what_their_study_may() {
     let mut scene = Scene::new();
-    let mut book = Book::replay(&scene.federation.book(0)).unwrap();
+    let mut book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
     let identity = scene.federation.setup(0).identity;
     let mut with = |job: &str, scene: &Scene| {
         let cost = job_cost(&scene.federation.job).unwrap().unwrap();
@@ -413,7 +413,9 @@ fn a_study_ends_with_the_access_of_whoever_asked_and_nobody_is_asked_about_it_an
         assert_eq!(end(&mut scene, study), []);
     }
     let ends = scene.federation.persisted[0].iter().filter_map(|record| match record {
-        Record::StudyEnded { study, decision, .. } => Some((study.clone(), decision.refusal()?)),
+        StateChange::StudyEnded { study, decision, .. } => {
+            Some((study.clone(), decision.refusal()?))
+        }
         _ => None,
     });
     let ends: Vec<_> = ends.collect();
@@ -426,7 +428,7 @@ fn a_study_ends_with_the_access_of_whoever_asked_and_nobody_is_asked_about_it_an
     assert_eq!(code(&scene.answer()), RefusalCode::ApprovalRefused);
     // A steward approves the study after it has ended.
     for record in &scene.federation.persisted[0] {
-        if let Record::StudyEnded { study, decision, .. } = record {
+        if let StateChange::StudyEnded { study, decision, .. } = record {
             scene.consent.decide(study, decision.clone());
         }
     }

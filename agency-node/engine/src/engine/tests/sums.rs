@@ -4,17 +4,17 @@ use tributary_job::Operation;
 use tributary_secagg::NodeSet;
 use tributary_wire::session::ReportCode;
 
-use crate::book::BookEntry;
+use crate::budget_ledger::BudgetEntry;
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise};
 
 fn uploads(federation: &Federation, i: usize) -> Vec<(u32, u16)> {
     let attempts =
         |entry: &tributary_ledger::Entry| match serde_json::from_value(entry.body.clone()).unwrap()
         {
-            BookEntry::Charged { charge, .. } => Some((charge.round, charge.attempt)),
+            BudgetEntry::Charged { charge, .. } => Some((charge.round, charge.attempt)),
             _ => None,
         };
-    federation.book(i).iter().filter_map(attempts).collect()
+    federation.ledger_entries(i).iter().filter_map(attempts).collect()
 }
 
 fn first(job: &str) -> Federation {
@@ -31,9 +31,9 @@ fn without_noise_a_round_may_be_made_again_with_the_same_vector_alone() {
     federation.attempt(1, &facts, everybody.clone());
     assert_eq!(federation.reports, []);
     let vectors = |federation: &Federation, i: usize| -> Vec<String> {
-        let charged = federation.book(i).into_iter().filter_map(|entry| {
+        let charged = federation.ledger_entries(i).into_iter().filter_map(|entry| {
             match serde_json::from_value(entry.body).unwrap() {
-                BookEntry::Charged { charge, .. } => Some(charge.vector),
+                BudgetEntry::Charged { charge, .. } => Some(charge.vector),
                 _ => None,
             }
         });
@@ -59,7 +59,7 @@ fn without_noise_a_round_may_be_made_again_with_the_same_vector_alone() {
 
 #[test]
 fn without_noise_a_part_of_the_roster_gets_no_sum() {
-    let partial = NodeSet::of(5, (0..4).map(tributary_secagg::NodeIndex));
+    let partial = NodeSet::from_nodes(5, (0..4).map(tributary_secagg::NodeIndex));
     let mut exact = first(&job_without_noise()).accepted();
     let facts = exact.agree(1);
     exact.attempt(0, &facts, partial.clone());
@@ -75,7 +75,7 @@ fn without_noise_a_part_of_the_roster_gets_no_sum() {
 #[test]
 fn without_noise_a_round_of_the_first_version_is_uploaded_once_across_restarts_and_epochs() {
     let mut federation = first(&job_without_noise()).accepted();
-    assert!(federation.engines[0].book().status("d").unwrap().unprotected);
+    assert!(federation.engines[0].ledger().status("d").unwrap().unprotected);
     let facts = federation.agree(1);
     let everybody = NodeSet::full(5);
     federation.attempt(0, &facts, everybody.clone());
@@ -107,6 +107,6 @@ fn with_noise_every_attempt_is_charged_up_to_the_planned_number() {
     assert_eq!(federation.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
     federation.attempt(2, &facts, everybody);
     assert!((0..5).all(|i| uploads(&federation, i) == [(0, 0), (0, 1), (0, 2)]));
-    let open = federation.engines[0].book().account("d").unwrap().open.values().next().unwrap();
-    assert_eq!(open.left().unwrap()[&Operation::Statistics], 0);
+    let open = federation.engines[0].ledger().account("d").unwrap().open.values().next().unwrap();
+    assert_eq!(open.remaining_releases().unwrap()[&Operation::Statistics], 0);
 }

@@ -24,7 +24,8 @@ fn without_a_policy_a_job_stands_still_and_goes_on_when_there_is_one_again() {
     assert_eq!(federation.reconsider(0), []);
     let everybody = NodeSet::full(5);
     federation.attempt(0, &facts, everybody.clone());
-    let charges = |federation: &Federation| crate::fixtures::wire::charges(&federation.book(0));
+    let charges =
+        |federation: &Federation| crate::fixtures::wire::charges(&federation.ledger_entries(0));
     assert_eq!(charges(&federation), [], "nothing leaves");
     assert!(federation.notes.iter().any(|note| note.contains("no policy at x")));
     federation.engines[0].set_policy(policy());
@@ -51,13 +52,13 @@ fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
 fn an_attempt_that_cannot_be_written_down_is_given_up_with_a_reason() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
-    assert!(federation.engines[0].cannot_write().is_empty(), "no attempt runs");
+    assert!(federation.engines[0].handle_write_failure().is_empty(), "no attempt runs");
     let (config, view) = (federation.server(), federation.view(0));
     let (_, out) = ServerRound::open(&config, &facts, view, NodeSet::full(5)).unwrap();
     let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
     assert!(matches!(start, ServerMessage::RoundStart(_)));
     federation.tell(0, &start);
-    let said = federation.engines[0].cannot_write();
+    let said = federation.engines[0].handle_write_failure();
     let reports: Vec<&Report> = said
         .iter()
         .filter_map(|output| match output {

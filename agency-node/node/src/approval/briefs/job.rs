@@ -1,54 +1,55 @@
-//! Renders a job's [`Brief`].
+//! Renders a job's [`JobBrief`].
 
-use tributary_render::{Section, Table, Text, literal};
-use tributary_value::number::thousands;
+use tributary_render::{Section, Table, Text, escape_markdown};
+use tributary_value::number::format_thousands;
 
-use super::{approvals, requester, short};
+use super::{approvals_section, requester, short_hash};
 use crate::consent::Decision;
-use crate::consent::brief::{Brief, Budget, Data, Member, NamedStudy, Privacy, Work};
+use crate::consent::brief::{
+    BudgetImpact, DataSummary, JobBrief, NamedStudy, PrivacySummary, RosterMember, WorkSummary,
+};
 
 /// Renders all sections of a job's brief, without its name and purpose.
-pub fn job(brief: &Brief) -> Vec<Section> {
-    let privacy = about_privacy(&brief.privacy).say(format!(
+pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
+    let privacy = privacy_section(&brief.privacy).paragraph(format!(
         "Sums of at least {} agencies are opened; {} colluding agencies are tolerated.",
         brief.least_survivors, brief.colluders
     ));
-    let refused = brief
-        .policy
-        .as_ref()
-        .map(|why| Text::marked(format!("**the policy refuses it:** {}", literal(why))));
+    let refused = brief.policy.as_ref().map(|why| {
+        Text::from_markdown(format!("**the policy refuses it:** {}", escape_markdown(why)))
+    });
     let refusal = brief.decision.as_ref().and_then(Decision::refusal);
     vec![
-        who_asks(brief),
+        requester_section(brief),
         match &brief.question[..] {
-            [] => Section::new("What runs").list(what_runs(&brief.work)),
+            [] => Section::new("What runs").list(describe_work(&brief.work)),
             lines => {
-                let asked = lines.iter().fold(Section::new("What is asked"), Section::say);
-                asked.say(format!("It takes about {} MiB of memory.", brief.work.memory_mib))
+                let asked = lines.iter().fold(Section::new("What is asked"), Section::paragraph);
+                asked.paragraph(format!("It takes about {} MiB of memory.", brief.work.memory_mib))
             }
         },
-        on_which_data(&brief.data),
+        data_section(&brief.data),
         privacy,
         brief.budget.as_ref().map_or_else(
             || Section::new("Budget").warn(["Nothing bounds what this job reveals."]),
-            about_budget,
+            budget_section,
         ),
         Section::new("What leaves this node").list(&brief.leaves),
-        Section::new("Who takes part").table(roster(&brief.roster)),
-        approvals(&brief.approvals, brief.people, refusal).warn(refused),
+        Section::new("Who takes part").table(roster_table(&brief.roster)),
+        approvals_section(&brief.approvals, brief.people, refusal).warn(refused),
     ]
 }
 
-fn who_asks(brief: &Brief) -> Section {
+fn requester_section(brief: &JobBrief) -> Section {
     let [address, key] = &brief.aggregator;
     let (study, unknown) = match &brief.study {
         None => (String::new(), None),
         Some(NamedStudy { hash, title: Some(title) }) => {
-            (format!("{}: {title}", short(hash)), None)
+            (format!("{}: {title}", short_hash(hash)), None)
         }
         Some(NamedStudy { hash, title: None }) => (
             String::new(),
-            Some(format!("It names a study that is not known here: {}", short(hash))),
+            Some(format!("It names a study that is not known here: {}", short_hash(hash))),
         ),
     };
     let person = brief.requester.as_ref().map(|one| one.member.clone()).unwrap_or_default();
@@ -65,7 +66,7 @@ fn who_asks(brief: &Brief) -> Section {
 }
 
 /// Describes the computation of a training job.
-fn what_runs(work: &Work) -> Vec<String> {
+fn describe_work(work: &WorkSummary) -> Vec<String> {
     let mut lines = vec![format!("{}, {} parameters", work.model, work.parameters)];
     if !work.personal.is_empty() {
         lines.push(format!(
@@ -90,13 +91,16 @@ fn what_runs(work: &Work) -> Vec<String> {
     lines.extend(work.gate.iter().chain(&work.papers).cloned());
     lines.push(format!("about {} MiB of memory", work.memory_mib));
     lines.extend(work.seconds_a_round.map(|seconds| {
-        format!("about {} of one processor core for each round of training", lasting(seconds))
+        format!(
+            "about {} of one processor core for each round of training",
+            format_duration(seconds)
+        )
     }));
     lines
 }
 
 /// Formats an estimated duration in the largest suitable unit.
-fn lasting(seconds: f64) -> String {
+fn format_duration(seconds: f64) -> String {
     match seconds {
         s if s <= 1.0 => "a second or less".to_owned(),
         s if s < 100.0 => format!("{s:.0} seconds"),
@@ -105,7 +109,7 @@ fn lasting(seconds: f64) -> String {
     }
 }
 
-fn on_which_data(data: &Data) -> Section {
+fn data_section(data: &DataSummary) -> Section {
     let version = match &data.version {
         Ok(version) => version.clone(),
         Err(problem) => format!("cannot be read now: {problem}"),
@@ -123,28 +127,31 @@ fn on_which_data(data: &Data) -> Section {
         .facts([
             ("dataset", data.dataset.clone()),
             ("version now", version),
-            ("rows now", data.rows.map(thousands).unwrap_or_default()),
-            ("records declared to others", thousands(data.declared_records)),
+            ("rows now", data.rows.map(format_thousands).unwrap_or_default()),
+            ("records declared to others", format_thousands(data.declared_records)),
         ])
-        .say("Columns that are read:")
+        .paragraph("Columns that are read:")
         .list(&data.columns)
         .warn(hidden.into_iter().chain(unknown))
 }
 
-fn about_privacy(privacy: &Privacy) -> Section {
+fn privacy_section(privacy: &PrivacySummary) -> Section {
     let section = Section::new("Privacy")
-        .say(format!("Mode {}: it {}.", privacy.mode, privacy.promise))
+        .paragraph(format!("Mode {}: it {}.", privacy.mode, privacy.promise))
         .warn(privacy.remark.iter().chain(&privacy.not_covered));
     let Some(unit) = &privacy.unit else {
         return section.warn(["There is no differential privacy."]);
     };
     let rows = privacy.epsilon.iter().map(|(who, epsilon)| [who.clone(), format!("{epsilon:.3}")]);
     section
-        .say(format!("Epsilon per {unit} and for the whole job, at delta {:e}:", privacy.delta))
-        .table(Table::of_numbers("Epsilon by adversary", ["against", "epsilon"]).rows(rows))
+        .paragraph(format!(
+            "Epsilon per {unit} and for the whole job, at delta {:e}:",
+            privacy.delta
+        ))
+        .table(Table::new_numeric("Epsilon by adversary", ["against", "epsilon"]).rows(rows))
 }
 
-fn about_budget(budget: &Budget) -> Section {
+fn budget_section(budget: &BudgetImpact) -> Section {
     let times = [
         ("over all jobs", budget.committed, budget.would_be, budget.limit),
         ("in the last year", budget.year, budget.year_would_be, budget.year_limit),
@@ -153,35 +160,35 @@ fn about_budget(budget: &Budget) -> Section {
         [time.to_owned(), format!("{now:.3}"), format!("{after:.3}"), limit.to_string()]
     };
     let beyond = times.iter().filter(|(_, _, after, limit)| after > limit);
-    let beyond =
-        beyond.map(|(time, ..)| format!("It does not fit: {time} it exceeds the limit."));
+    let beyond = beyond.map(|(time, ..)| format!("It does not fit: {time} it exceeds the limit."));
     let share = budget.share.map(|share| {
         format!(
             "This query takes up to {:.2} % of the whole budget: less if no attempt has to be repeated.",
             share * 100.0
         )
     });
-    let table = Table::of_numbers(
-        "Budget cost of the job",
-        ["epsilon", "now", "with this job", "limit"],
-    );
+    let table =
+        Table::new_numeric("Budget cost of the job", ["epsilon", "now", "with this job", "limit"]);
     Section::new("Budget")
-        .say(format!("According to the budget ledger, at delta {:e}:", budget.delta))
+        .paragraph(format!("According to the budget ledger, at delta {:e}:", budget.delta))
         .table(table.rows(times.map(row)))
         .warn(beyond)
-        .say(share.unwrap_or_default())
+        .paragraph(share.unwrap_or_default())
 }
 
-fn roster(roster: &[Member]) -> Table {
-    let row = |member: &Member| {
+fn roster_table(roster: &[RosterMember]) -> Table {
+    let row = |member: &RosterMember| {
         let known = match member.pin.as_str() {
             "own" => Text::from("this agency"),
             "pinned" => Text::from("its key is pinned"),
             "unknown" => Text::strong("its key is not pinned here"),
-            other => Text::marked(format!("**another key is pinned:** {}", literal(other))),
+            other => Text::from_markdown(format!(
+                "**another key is pinned:** {}",
+                escape_markdown(other)
+            )),
         };
         [Text::from(&member.agency), Text::from(&member.fingerprint), known]
     };
     let headings = ["agency", "key", "known here"];
-    Table::of_words("Agencies of the job", headings).rows(roster.iter().map(row))
+    Table::new_text("Agencies of the job", headings).rows(roster.iter().map(row))
 }

@@ -6,21 +6,25 @@ mod study;
 
 use tributary_render::Section;
 
-use crate::consent::{ANY_VERSION, Given};
+use crate::consent::{ANY_VERSION, ApprovalSummary};
 
-pub use job::job;
-pub use study::{study, terms};
+pub use job::job_sections;
+pub use study::{study_sections, terms_section};
 
 /// Renders a request's status and the time of its first offer. `warnings` concern the table.
-pub fn stands(state: &str, why: &str, first_offered: &str, warnings: &[String]) -> Section {
+pub fn status_section(state: &str, why: &str, first_offered: &str, warnings: &[String]) -> Section {
     let facts = [("state", state), ("why", why), ("first offered", first_offered)];
     Section::new("Status").facts(facts).warn(warnings)
 }
 
 /// Renders the approvals of a job or study and the number still needed, or the `refusal` that cancelled them.
-fn approvals(approvals: &[Given], people: u32, refusal: Option<String>) -> Section {
-    let line = |given: &Given| {
-        let Given { steward, issued, expires, dataset_version, problem } = given;
+fn approvals_section(
+    approvals: &[ApprovalSummary],
+    people: u32,
+    refusal: Option<String>,
+) -> Section {
+    let line = |given: &ApprovalSummary| {
+        let ApprovalSummary { steward, issued, expires, dataset_version, problem } = given;
         let version = match dataset_version.as_str() {
             ANY_VERSION => "every version".to_owned(),
             version => format!("version {version}"),
@@ -32,23 +36,24 @@ fn approvals(approvals: &[Given], people: u32, refusal: Option<String>) -> Secti
             ),
         }
     };
-    let hold = approvals.iter().filter(|given| given.problem.is_none()).count();
-    let missing = match (people as usize).saturating_sub(hold) {
+    let valid = approvals.iter().filter(|given| given.problem.is_none()).count();
+    let missing = match (people as usize).saturating_sub(valid) {
         0 => None,
         _ if people < 2 => None,
         1 => Some("one more approval is needed".to_owned()),
         missing => Some(format!("{missing} more approvals are needed")),
     };
-    let missing = missing.map(|more| format!("{hold} of {people} people have approved it: {more}"));
-    let nobody = approvals.is_empty().then(|| "no decision has been made yet".to_owned());
+    let missing =
+        missing.map(|more| format!("{valid} of {people} people have approved it: {more}"));
+    let undecided = approvals.is_empty().then(|| "no decision has been made yet".to_owned());
     let section = Section::new("Approvals");
     match refusal {
         Some(refusal) => section.warn([refusal]),
-        None => section.list(approvals.iter().map(line).chain(nobody).chain(missing)),
+        None => section.list(approvals.iter().map(line).chain(undecided).chain(missing)),
     }
 }
 
 /// Returns the hash prefix that identifies a request.
-fn short(hash: &str) -> &str {
+fn short_hash(hash: &str) -> &str {
     hash.get(..12).unwrap_or(hash)
 }

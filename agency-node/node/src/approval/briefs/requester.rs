@@ -7,10 +7,10 @@ use crate::consent::Requester;
 /// Adds the full name, organisation and address of the requester to a section, once for each party that asserts them.
 pub(super) fn describe(section: Section, requester: Option<&Requester>) -> Section {
     let Some(requester) = requester else {
-        return section.say("The aggregator's software has sent no full name or address: ask the central team who this is.");
+        return section.paragraph("The aggregator's software has sent no full name or address: ask the central team who this is.");
     };
     if requester.details.is_empty() {
-        return section.say(format!(
+        return section.paragraph(format!(
             "The aggregator knows no full name, organisation or address for {0}. The central team can enter them with \
              `aggregator role describe {0}`.",
             requester.member
@@ -22,11 +22,11 @@ pub(super) fn describe(section: Section, requester: Option<&Requester>) -> Secti
             None => "According to an operator of the aggregator:".to_owned(),
         };
         let or_unknown = |text: &str| if text.is_empty() { "not given" } else { text }.to_owned();
-        section.say(source).facts([
+        section.paragraph(source).facts([
             ("full name", or_unknown(&details.full_name)),
             ("organisation", or_unknown(&details.organisation)),
             ("email address", or_unknown(&details.email)),
         ])
     });
-    described.say("The aggregator passes these details on, and this node cannot verify them.")
+    described.paragraph("The aggregator passes these details on, and this node cannot verify them.")
 }

@@ -1,50 +1,55 @@
 //! Renders a [`StudyBrief`].
 
 use tributary_job::Operation;
-use tributary_job::catalogue::{Research, Study, Unshown};
+use tributary_job::catalogue::{Research, Study, UnpublishedColumns};
 use tributary_render::{Section, Table, Text};
 
-use super::{approvals, requester};
+use super::{approvals_section, requester};
 use crate::consent::Decision;
 use crate::consent::brief::{StudyBrief, TermFit};
 
 /// Renders all sections of a study's brief, without its title and purpose.
-pub fn study(brief: &StudyBrief) -> Vec<Section> {
+pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
     let study = &brief.asks;
     let ethics = match study.ethics.as_str() {
         "" => "there is no document of an ethics committee",
         document => document,
     };
     let refusal = brief.decision.as_ref().and_then(Decision::refusal);
-    if let Some(project) = study.charter_of() {
-        let approvals = approvals(&brief.approvals, brief.people, refusal);
-        return vec![who(brief), joining(project, study), budget(brief), approvals];
+    if let Some(project) = study.charter_project() {
+        let approvals = approvals_section(&brief.approvals, brief.people, refusal);
+        return vec![
+            requester_section(brief),
+            project_section(project, study),
+            budget_section(brief),
+            approvals,
+        ];
     }
     let later = "A job still needs your approval if its model's documents name this agency, if its bounds were read from a \
      table, or if it uses a custom network, unless your approval covers those (`--own-networks`).";
     vec![
-        who(brief),
+        requester_section(brief),
         Section::new("Purpose").facts([
-            ("research", research(study).as_str()),
+            ("research", describe_research(study).as_str()),
             ("commercial", if study.commercial { "yes" } else { "no" }),
             ("ethics", ethics),
         ]),
         Section::new("What may be computed")
-            .list(study.operations.iter().copied().map(operation))
-            .say(format!(
+            .list(study.operations.iter().copied().map(describe_operation))
+            .paragraph(format!(
                 "By any job on {} that names this study, until {}, the whole day in UTC. Once it is approved, its \
                  jobs need no further approval; the policy's bounds hold for all of them.",
                 study.dataset, study.until
             ))
-            .say(Text::marked(if brief.may_train() { later } else { "" })),
-        columns(brief),
-        budget(brief),
-        terms(brief),
-        approvals(&brief.approvals, brief.people, refusal),
+            .paragraph(Text::from_markdown(if brief.may_train() { later } else { "" })),
+        columns_section(brief),
+        budget_section(brief),
+        terms_section(brief),
+        approvals_section(&brief.approvals, brief.people, refusal),
     ]
 }
 
-fn who(brief: &StudyBrief) -> Section {
+fn requester_section(brief: &StudyBrief) -> Section {
     let (study, [address, key]) = (&brief.asks, &brief.aggregator);
     let facts = [
         ("person", &study.asked.by),
@@ -59,7 +64,7 @@ fn who(brief: &StudyBrief) -> Section {
 }
 
 /// Explains the consequences of approving a project.
-fn joining(project: &str, charter: &Study) -> Section {
+fn project_section(project: &str, charter: &Study) -> Section {
     let agencies = match charter.agencies.is_empty() {
         true => "all that have the dataset".to_owned(),
         false => charter.agencies.join(", "),
@@ -72,23 +77,23 @@ fn joining(project: &str, charter: &Study) -> Section {
     ];
     Section::new("What it means to join")
         .facts(facts)
-        .say(
+        .paragraph(
             "Jobs, queries and studies of the project are refused here until you approve it, and from the moment \
              that you revoke that. Each of them still needs the approvals that it would need without a project.",
         )
-        .say("The central team decides who its members are. Other researchers cannot see its results.")
+        .paragraph("The central team decides who its members are. Other researchers cannot see its results.")
 }
 
-fn columns(brief: &StudyBrief) -> Section {
-    let Unshown { hidden, not_on_card } = &brief.unshown;
+fn columns_section(brief: &StudyBrief) -> Section {
+    let UnpublishedColumns { hidden, not_on_card } = &brief.unshown;
     let names = brief.readable.join(", ");
     let readable = match (brief.readable.is_empty(), brief.asks.columns.is_empty()) {
         (true, _) => "none: neither the study nor a card of the dataset names any".to_owned(),
         (false, true) => format!("those that the dataset's card shows: {names}"),
         (false, false) => names,
     };
-    let about = |columns: &[String], says: &dyn Fn(String) -> String| {
-        (!columns.is_empty()).then(|| says(columns.join(", ")))
+    let about = |columns: &[String], describe: &dyn Fn(String) -> String| {
+        (!columns.is_empty()).then(|| describe(columns.join(", ")))
     };
     let hidden =
         about(hidden, &|names| format!("your card hides {names}, which the study does not change"));
@@ -96,23 +101,26 @@ fn columns(brief: &StudyBrief) -> Section {
         format!("your card does not have {names}: approving the study makes them readable")
     });
     Section::new("Which columns its jobs read")
-        .say(readable)
+        .paragraph(readable)
         .warn(hidden.into_iter().chain(others))
-        .say("A job that reads any other column waits for you.")
+        .paragraph("A job that reads any other column waits for you.")
 }
 
-fn budget(brief: &StudyBrief) -> Section {
+fn budget_section(brief: &StudyBrief) -> Section {
     let mut lines = vec![("all its jobs together, at most", brief.asks.epsilon.to_string())];
     if let Some(budget) = &brief.budget {
         lines.push(("spent by them so far", format!("{:.3}", budget.taken)));
         lines.push(("left for all jobs", format!("{:.3} of {}", budget.left, budget.limit)));
     }
     let none = brief.budget.is_none().then_some("The dataset has no budget here.");
-    Section::new("Budget").say("In epsilon, according to the budget ledger:").facts(lines).warn(none)
+    Section::new("Budget")
+        .paragraph("In epsilon, according to the budget ledger:")
+        .facts(lines)
+        .warn(none)
 }
 
 /// How the study fits each code of its dataset's terms.
-pub fn terms(brief: &StudyBrief) -> Section {
+pub fn terms_section(brief: &StudyBrief) -> Section {
     let row = |TermFit { code, words, fit }: &TermFit| {
         let fits = match *fit {
             "fits" => Text::from("fits"),
@@ -125,14 +133,14 @@ pub fn terms(brief: &StudyBrief) -> Section {
         (None, []) => "There are none, since the dataset has no card.",
         _ => "",
     };
-    let table = Table::of_words("How the study fits the terms", ["code", "meaning", "this study"]);
+    let table = Table::new_text("How the study fits the terms", ["code", "meaning", "this study"]);
     Section::new("Terms of the dataset")
-        .say(none)
+        .paragraph(none)
         .warn(&brief.terms_problem)
         .table(table.rows(brief.terms.iter().map(row)))
 }
 
-fn research(study: &Study) -> String {
+fn describe_research(study: &Study) -> String {
     match study.kind() {
         Some(Research::General) => "research of any kind".to_owned(),
         Some(Research::Health) => "research on health and medicine".to_owned(),
@@ -143,16 +151,16 @@ fn research(study: &Study) -> String {
     }
 }
 
-fn operation(kind: Operation) -> String {
+fn describe_operation(kind: Operation) -> String {
     let what = if kind.is_by_agency() {
         "numbers about this agency's data alone, beside its name: how they moved a gap between groups"
     } else if kind.compares_groups() {
         "sums that compare how a model treats groups of people"
-    } else if kind.answers() {
+    } else if kind.is_query() {
         "answers to queries: counts, means and other figures"
-    } else if kind.trains() {
+    } else if kind.is_training() {
         "training of models"
-    } else if kind.measures() {
+    } else if kind.is_evaluation() {
         "counts and losses that evaluate a model"
     } else {
         "sums that a job needs before it trains"

@@ -15,25 +15,25 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tributary_daemon::apart;
+use tributary_daemon::detached;
 use tributary_job::Manifest;
 use tributary_job::catalogue::Study;
 use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, RefusalDetail, StudyAnswer};
 
-use self::retries::{Next, RetrySchedule};
+use self::retries::{HookAction, RetrySchedule};
 use self::run::{PendingJob, run};
-use crate::engine::{Output, Record};
+use crate::engine::{Output, StateChange};
 use crate::state::storage::{Storage, StorageError};
 
 /// Maximum running time of the program.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Delay before retrying after a database error.
-const UNREAD: Duration = Duration::from_secs(10);
+const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Returns the hex hashes of the jobs and studies in these outputs, each with whether it needs a steward's approval. A
 /// new policy or card can remove that need, by authorising a request or excluding a study.
-pub fn asked_approvals(outputs: &[Output]) -> Vec<(String, bool)> {
+pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
     let is_for_steward = |answer: &JobAnswer| match answer {
         // No decision is possible while the dataset is unreadable or the model is missing.
         JobAnswer::Refused { code: RefusalCode::NotApproved, detail, .. } => {
@@ -50,7 +50,9 @@ pub fn asked_approvals(outputs: &[Output]) -> Vec<(String, bool)> {
         })
     };
     let pending = |output: &Output| match output {
-        Output::Persist(Record::Requested { job, .. }) if waits(job) => Some((job.clone(), true)),
+        Output::Persist(StateChange::Requested { job, .. }) if waits(job) => {
+            Some((job.clone(), true))
+        }
         Output::Send(FromNode::JobReply(reply)) if reply.answer == JobAnswer::Accepted => {
             Some((hex::encode(reply.job), false))
         }
@@ -73,20 +75,20 @@ impl Hook {
     /// command disables the hook.
     pub fn new(command: &[String], storage: &Storage) -> Self {
         let Some((program, arguments)) = command.split_first() else { return Self::default() };
-        let news = Arc::new(Notify::new());
-        let calls = Calls {
+        let wake = Arc::new(Notify::new());
+        let calls = HookWorker {
             program: program.clone(),
             arguments: arguments.to_vec(),
             storage: storage.clone(),
             retries: RetrySchedule::default(),
         };
-        Self { calls: Some((news.clone(), tokio::spawn(calls.make(news)))) }
+        Self { calls: Some((wake.clone(), tokio::spawn(calls.run_loop(wake)))) }
     }
 
     /// Wakes the task because there is a new request. Does not block.
     pub fn notify(&self) {
-        if let Some((news, _)) = &self.calls {
-            news.notify_one();
+        if let Some((wake, _)) = &self.calls {
+            wake.notify_one();
         }
     }
 }
@@ -100,20 +102,20 @@ impl Drop for Hook {
 }
 
 /// The state of the task that runs the program.
-struct Calls {
+struct HookWorker {
     program: String,
     arguments: Vec<String>,
     storage: Storage,
     retries: RetrySchedule,
 }
 
-impl Calls {
-    async fn make(mut self, news: Arc<Notify>) {
+impl HookWorker {
+    async fn run_loop(mut self, wake: Arc<Notify>) {
         loop {
-            match self.next().await {
-                Next::Call(pending) => self.call(pending).await,
-                Next::Wait(pause) => tokio::select! {
-                    () = news.notified() => {}
+            match self.next_action().await {
+                HookAction::Call(pending) => self.call(pending).await,
+                HookAction::Wait(pause) => tokio::select! {
+                    () = wake.notified() => {}
                     () = tokio::time::sleep(pause) => {}
                 },
             }
@@ -121,18 +123,18 @@ impl Calls {
     }
 
     /// Returns the next action. A database error is retried, because it does not mean that no request is pending.
-    async fn next(&mut self) -> Next {
-        match self.waiting().await {
-            Ok(waiting) => self.retries.next(waiting, Instant::now()),
+    async fn next_action(&mut self) -> HookAction {
+        match self.pending_requests().await {
+            Ok(waiting) => self.retries.next_action(waiting, Instant::now()),
             Err(error) => {
-                tracing::warn!(retry_in = ?UNREAD, "on_request: {error}");
-                Next::Wait(UNREAD)
+                tracing::warn!(retry_in = ?DATABASE_RETRY_DELAY, "on_request: {error}");
+                HookAction::Wait(DATABASE_RETRY_DELAY)
             }
         }
     }
 
     /// Returns the jobs and studies that have not been notified.
-    async fn waiting(&self) -> Result<Vec<PendingJob>, StorageError> {
+    async fn pending_requests(&self) -> Result<Vec<PendingJob>, StorageError> {
         let job = |(job, manifest): (String, String)| {
             let spec = Manifest::from_canonical(&manifest).ok()?.spec;
             let (kind, title) = ("job", spec.name.clone());
@@ -140,7 +142,7 @@ impl Calls {
         };
         let study = |(job, text): (String, String)| {
             let study = Study::from_canonical(&text).ok()?;
-            let (kind, Study { dataset, title, .. }) = (study.word(), study);
+            let (kind, Study { dataset, title, .. }) = (study.noun(), study);
             // Use only the characters of a job name, because scripts that predate studies may rely on that.
             let name = format!("study-{}", job.get(..12).unwrap_or(&job));
             Some(PendingJob { job, name, dataset, kind, title })
@@ -166,7 +168,7 @@ impl Calls {
             }
             return;
         };
-        match self.retries.failed(&job, Instant::now()) {
+        match self.retries.record_failure(&job, Instant::now()) {
             Some(pause) => {
                 tracing::warn!(job = %name, retry_in = ?pause, "on_request: {program}: {why}");
             }
@@ -181,7 +183,8 @@ impl Calls {
     /// Runs the program after an earlier call has ended: after an outage of the disk that may be another [`Hook`]'s.
     async fn run(&self, pending: PendingJob) -> Result<(), String> {
         let (program, arguments) = (self.program.clone(), self.arguments.clone());
-        apart::on_thread("on_request", move || run(&program, &arguments, &pending, PATIENCE)).await
+        detached::run_on_thread("on_request", move || run(&program, &arguments, &pending, TIMEOUT))
+            .await
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::run::PendingJob;
 
 /// The delay after each failure. One further failure ends the retries.
-const PAUSES: [Duration; 4] = [
+const RETRY_DELAYS: [Duration; 4] = [
     Duration::from_secs(10),
     Duration::from_secs(60),
     Duration::from_secs(600),
@@ -16,15 +16,15 @@ const PAUSES: [Duration; 4] = [
 ];
 
 /// Interval for polling the database when nothing is due.
-const IDLE: Duration = Duration::from_secs(3600);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The failed calls, by request.
 #[derive(Debug, Default)]
-pub(super) struct RetrySchedule(BTreeMap<String, Failed>);
+pub(super) struct RetrySchedule(BTreeMap<String, Failures>);
 
 /// The failed calls for one request.
 #[derive(Debug, Default)]
-struct Failed {
+struct Failures {
     times: usize,
     /// When the next one is due; `None` if there is none.
     due: Option<Instant>,
@@ -32,7 +32,7 @@ struct Failed {
 
 /// The hook's next action.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum HookAction {
     /// Call the program for this job.
     Call(PendingJob),
     /// Wait for this duration, or until a new request arrives.
@@ -41,24 +41,24 @@ pub(super) enum Next {
 
 impl RetrySchedule {
     /// Selects the next pending request, and forgets the failures of requests that are no longer pending.
-    pub(super) fn next(&mut self, waiting: Vec<PendingJob>, now: Instant) -> Next {
+    pub(super) fn next_action(&mut self, waiting: Vec<PendingJob>, now: Instant) -> HookAction {
         self.0.retain(|job, _| waiting.iter().any(|pending| pending.job == *job));
-        let mut pause = IDLE;
+        let mut pause = IDLE_POLL_INTERVAL;
         for pending in waiting {
             match self.0.get(&pending.job).map(|failed| failed.due) {
-                None => return Next::Call(pending),
-                Some(Some(due)) if due <= now => return Next::Call(pending),
+                None => return HookAction::Call(pending),
+                Some(Some(due)) if due <= now => return HookAction::Call(pending),
                 Some(Some(due)) => pause = pause.min(due - now),
                 Some(None) => {}
             }
         }
-        Next::Wait(pause)
+        HookAction::Wait(pause)
     }
 
     /// Records a failure and returns the delay until the next retry, if there is one.
-    pub(super) fn failed(&mut self, job: &str, now: Instant) -> Option<Duration> {
+    pub(super) fn record_failure(&mut self, job: &str, now: Instant) -> Option<Duration> {
         let failed = self.0.entry(job.to_owned()).or_default();
-        let pause = PAUSES.get(failed.times).copied();
+        let pause = RETRY_DELAYS.get(failed.times).copied();
         failed.times += 1;
         failed.due = pause.map(|pause| now + pause);
         pause
@@ -83,23 +83,35 @@ mod tests {
     fn a_call_that_fails_is_made_again_with_growing_pauses_and_then_given_up() {
         let (mut retries, mut now) = (RetrySchedule::default(), Instant::now());
         let all = || vec![pending("a"), pending("b")];
-        assert_eq!(retries.next(all(), now), Next::Call(pending("a")));
+        assert_eq!(retries.next_action(all(), now), HookAction::Call(pending("a")));
         let mut last = Duration::ZERO;
-        for _ in PAUSES {
-            let pause = retries.failed("a", now).unwrap();
+        for _ in RETRY_DELAYS {
+            let pause = retries.record_failure("a", now).unwrap();
             assert!(pause > last);
             // A failing call does not delay other requests.
-            assert_eq!(retries.next(all(), now), Next::Call(pending("b")));
-            assert_eq!(retries.next(vec![pending("a")], now), Next::Wait(pause.min(IDLE)));
+            assert_eq!(retries.next_action(all(), now), HookAction::Call(pending("b")));
+            assert_eq!(
+                retries.next_action(vec![pending("a")], now),
+                HookAction::Wait(pause.min(IDLE_POLL_INTERVAL))
+            );
             (now, last) = (now + pause, pause);
-            assert_eq!(retries.next(vec![pending("a")], now), Next::Call(pending("a")));
+            assert_eq!(
+                retries.next_action(vec![pending("a")], now),
+                HookAction::Call(pending("a"))
+            );
         }
-        assert_eq!(retries.failed("a", now), None);
-        assert_eq!(retries.next(vec![pending("a")], now + IDLE), Next::Wait(IDLE));
+        assert_eq!(retries.record_failure("a", now), None);
+        assert_eq!(
+            retries.next_action(vec![pending("a")], now + IDLE_POLL_INTERVAL),
+            HookAction::Wait(IDLE_POLL_INTERVAL)
+        );
         // Notified or finished requests are dropped. If one reappears, it is treated as new.
-        assert_eq!(retries.next(Vec::new(), now), Next::Wait(IDLE));
-        assert_eq!(retries.next(vec![pending("a")], now), Next::Call(pending("a")));
+        assert_eq!(retries.next_action(Vec::new(), now), HookAction::Wait(IDLE_POLL_INTERVAL));
+        assert_eq!(retries.next_action(vec![pending("a")], now), HookAction::Call(pending("a")));
         retries.give_up("a");
-        assert_eq!(retries.next(vec![pending("a")], now), Next::Wait(IDLE));
+        assert_eq!(
+            retries.next_action(vec![pending("a")], now),
+            HookAction::Wait(IDLE_POLL_INTERVAL)
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use tributary_daemon::apart;
+use tributary_daemon::detached;
 
 /// A job or a study that waits for a data steward.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,11 +28,11 @@ pub(super) fn run(
     program: &str,
     arguments: &[String],
     pending: &PendingJob,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), String> {
     let mut command = Command::new(program);
     command.args(arguments).env("TRIBUTARY_JOB", &pending.job);
     command.env("TRIBUTARY_JOB_NAME", &pending.name).env("TRIBUTARY_DATASET", &pending.dataset);
     command.env("TRIBUTARY_KIND", pending.kind).env("TRIBUTARY_TITLE", &pending.title);
-    apart::run(&mut command, None, patience)
+    detached::run_program(&mut command, None, timeout)
 }

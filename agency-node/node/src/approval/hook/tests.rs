@@ -21,18 +21,18 @@ fn only_what_waits_for_a_steward_is_asked() {
         let (job, manifest) = (hash.to_string(), asked_for.text().to_owned());
         let answer = JobAnswer::Refused { code, detail, text: Text::clipped("any wording") };
         vec![
-            Output::Persist(Record::Requested { job, manifest, at: String::new() }),
+            Output::Persist(StateChange::Requested { job, manifest, at: String::new() }),
             Output::Send(FromNode::JobReply(JobReply { job: hash.0, answer, source: None })),
         ]
     };
     let waits = outputs(RefusalCode::NotApproved, None);
-    assert_eq!(asked_approvals(&waits), [(hash.to_string(), true)]);
-    assert_eq!(asked_approvals(&outputs(RefusalCode::OutsideHours, None)), []);
+    assert_eq!(approval_needs(&waits), [(hash.to_string(), true)]);
+    assert_eq!(approval_needs(&outputs(RefusalCode::OutsideHours, None)), []);
     let is_gone = outputs(RefusalCode::NotApproved, Some(RefusalDetail::DatasetUnreadable));
-    assert_eq!(asked_approvals(&is_gone), [], "nobody can decide anything");
+    assert_eq!(approval_needs(&is_gone), [], "nobody can decide anything");
     let reply = JobReply { job: hash.0, answer: JobAnswer::Accepted, source: None };
     let goes_on = [Output::Send(FromNode::JobReply(reply))];
-    assert_eq!(asked_approvals(&goes_on), [(hash.to_string(), false)]);
+    assert_eq!(approval_needs(&goes_on), [(hash.to_string(), false)]);
 }
 
 #[test]
@@ -41,8 +41,8 @@ fn a_study_that_waits_is_asked_about_too() {
         let reply = StudyReply { study: [7; 32], answer, until: 0, message: Default::default() };
         vec![Output::Send(FromNode::StudyReply(reply))]
     };
-    assert_eq!(asked_approvals(&outputs(StudyAnswer::Waits)), [("07".repeat(32), true)]);
-    assert_eq!(asked_approvals(&outputs(StudyAnswer::Terms)), [("07".repeat(32), false)]);
+    assert_eq!(approval_needs(&outputs(StudyAnswer::Waits)), [("07".repeat(32), true)]);
+    assert_eq!(approval_needs(&outputs(StudyAnswer::Terms)), [("07".repeat(32), false)]);
 }
 
 #[cfg(unix)]
@@ -52,7 +52,7 @@ fn the_job_is_in_the_environment_and_nothing_is_expanded() {
     let out = dir.path().join("out");
     let script = "printf '%s %s %s %s' \"$TRIBUTARY_JOB\" \"$TRIBUTARY_JOB_NAME\" \"$TRIBUTARY_DATASET\" \"$1\" > \"$0\"";
     let arguments = ["-c", script, out.to_str().unwrap(), "$(id) *"].map(str::to_owned);
-    run("/bin/sh", &arguments, &job("a $(id) `id`; b"), PATIENCE).unwrap();
+    run("/bin/sh", &arguments, &job("a $(id) `id`; b"), TIMEOUT).unwrap();
     let said = std::fs::read_to_string(&out).unwrap();
     assert_eq!(said, "4fe1 a $(id) `id`; b d $(id) *");
 }
@@ -60,11 +60,11 @@ fn the_job_is_in_the_environment_and_nothing_is_expanded() {
 #[cfg(unix)]
 #[test]
 fn a_program_that_fails_or_hangs_is_named_and_harms_nothing() {
-    let fails = run("/bin/sh", &["-c".into(), "exit 3".into()], &job("j"), PATIENCE);
+    let fails = run("/bin/sh", &["-c".into(), "exit 3".into()], &job("j"), TIMEOUT);
     assert!(fails.unwrap_err().contains("exit status: 3"));
     let hangs = run("/bin/sleep", &["60".into()], &job("j"), Duration::from_millis(100));
     assert!(hangs.unwrap_err().contains("killed after"));
-    let gone = run("/no/such/program", &[], &job("j"), PATIENCE);
+    let gone = run("/no/such/program", &[], &job("j"), TIMEOUT);
     assert!(gone.unwrap_err().contains("cannot be started"));
 }
 
@@ -76,7 +76,7 @@ async fn a_call_that_has_outlived_its_hook_ends_before_the_next_begins() {
     let storage = Storage::open(dir.path()).await.unwrap();
     let called = dir.path().join("called");
     let script = "echo begins >> \"$0\"; sleep 0.2; echo ends >> \"$0\"";
-    let calls = || Calls {
+    let calls = || HookWorker {
         program: "/bin/sh".into(),
         arguments: ["-c", script, called.to_str().unwrap()].map(str::to_owned).into(),
         storage: storage.clone(),
@@ -97,12 +97,12 @@ async fn a_database_that_cannot_answer_is_asked_again_soon_and_no_failure_is_for
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let (program, arguments, retries) = (String::new(), Vec::new(), RetrySchedule::default());
-    let mut calls = Calls { program, arguments, storage: storage.clone(), retries };
-    calls.retries.failed("4fe1", Instant::now());
+    let mut calls = HookWorker { program, arguments, storage: storage.clone(), retries };
+    calls.retries.record_failure("4fe1", Instant::now());
     storage.close().await;
-    assert_eq!(calls.next().await, Next::Wait(UNREAD));
-    let next = calls.retries.next(vec![job("j")], Instant::now());
-    assert!(matches!(next, Next::Wait(pause) if pause > Duration::ZERO), "{next:?}");
+    assert_eq!(calls.next_action().await, HookAction::Wait(DATABASE_RETRY_DELAY));
+    let next = calls.retries.next_action(vec![job("j")], Instant::now());
+    assert!(matches!(next, HookAction::Wait(pause) if pause > Duration::ZERO), "{next:?}");
 }
 
 /// A title may contain any characters, so it is not passed in the variable for a job's name.
@@ -113,11 +113,11 @@ async fn a_study_is_told_by_its_hash_and_its_title_apart() {
     let study = crate::fixtures::studies::study("a title; $(id)");
     let (hash, text) = crate::fixtures::studies::canonical(&study);
     let (until, at) = (study.until.clone(), "2026-01-01T00:00:00Z".to_owned());
-    let offered = Record::StudyOffered { study: hash.clone(), text, until, at };
+    let offered = StateChange::StudyOffered { study: hash.clone(), text, until, at };
     storage.persist(&offered).await.unwrap();
     let (program, arguments, retries) = (String::new(), Vec::new(), RetrySchedule::default());
-    let mut calls = Calls { program, arguments, storage: storage.clone(), retries };
-    assert!(matches!(calls.next().await, Next::Wait(_)), "nobody has asked yet");
+    let mut calls = HookWorker { program, arguments, storage: storage.clone(), retries };
+    assert!(matches!(calls.next_action().await, HookAction::Wait(_)), "nobody has asked yet");
     assert!(storage.mark_steward_asked(&hash).await.unwrap());
     let expected = PendingJob {
         name: format!("study-{}", &hash[..12]),
@@ -126,7 +126,7 @@ async fn a_study_is_told_by_its_hash_and_its_title_apart() {
         title: study.title,
         job: hash,
     };
-    assert_eq!(calls.next().await, Next::Call(expected));
+    assert_eq!(calls.next_action().await, HookAction::Call(expected));
 }
 
 #[cfg(unix)]
@@ -136,7 +136,7 @@ async fn a_job_is_told_until_a_call_has_ended_well_and_then_never_again() {
     let storage = Storage::open(dir.path()).await.unwrap();
     let offered = Federation::new(JOB).job;
     let (job, manifest) = (offered.hash().to_string(), offered.text().to_owned());
-    let requested = Record::Requested { job: job.clone(), manifest, at: "now".into() };
+    let requested = StateChange::Requested { job: job.clone(), manifest, at: "now".into() };
     storage.persist(&requested).await.unwrap();
     // Without a program nothing happens.
     Hook::new(&[], &storage).notify();

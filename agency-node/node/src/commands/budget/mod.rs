@@ -1,22 +1,22 @@
 //! The `agency-node budget` commands, which report each dataset's privacy spending and its evidence.
 
-pub(crate) mod book;
+pub(crate) mod ledger;
 pub(crate) mod plan;
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::{Dir, Listing};
+use super::{DataDirArg, ListingArgs};
 use crate::commands::budget::plan::PlanArgs;
-use crate::commands::support::context::{self, note_done};
+use crate::commands::support::context::{self, audit_command};
 use crate::commands::support::names::DatasetArgument;
 
 /// Inspect and manage each dataset's privacy budget.
 #[derive(Debug, Subcommand)]
 pub enum Budget {
     /// Show the spent, reserved and remaining budget of each dataset, and the head of the budget ledger.
-    Show(Listing),
+    Show(ListingArgs),
     /// Show whether a job would fit the remaining budget, and how many rounds would. Changes nothing.
     Plan(PlanArgs),
     /// Permanently lower the limit of a dataset's budget. A running daemon pauses briefly.
@@ -25,7 +25,7 @@ pub enum Budget {
     /// the part of delta that is reserved for masking, sampling and cryptography.
     Tighten {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         #[command(flatten)]
         dataset: DatasetArgument,
         /// The new maximum total epsilon of all jobs, including past ones.
@@ -39,7 +39,7 @@ pub enum Budget {
     /// connect because of that ledger connects again.
     Absorb {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The other ledger, as `budget export` prints it.
         #[arg(value_name = "BOOK.jsonl")]
         file: PathBuf,
@@ -48,11 +48,11 @@ pub enum Budget {
         key: Option<String>,
     },
     /// Print the hash-chained budget ledger as JSON lines, for an auditor or for safekeeping.
-    Export(Dir),
+    Export(DataDirArg),
     /// Verify the budget ledger's hash chain, signatures and totals, and that it is up to date.
     Verify {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Also check that this earlier export is a prefix of the ledger.
         #[arg(long, value_name = "BOOK.jsonl")]
         export: Option<PathBuf>,
@@ -73,7 +73,7 @@ pub enum Budget {
     /// restored. A running daemon pauses, and jobs in progress end at this node.
     Recover {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         #[command(flatten)]
         how: Recover,
     },
@@ -100,45 +100,45 @@ pub struct Recover {
 impl Budget {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Show(Listing { dir, json }) => book::show(&dir.open()?, json).await,
+            Self::Show(ListingArgs { dir, json }) => ledger::show(&dir.open()?, json).await,
             Self::Plan(args) => args.run().await,
             Self::Tighten { dir, dataset, epsilon_limit } => {
-                let (dir, _lock) = dir.with_book("budget tighten").await?;
+                let (dir, _lock) = dir.lock_ledger("budget tighten").await?;
                 let dataset = dataset.as_str();
-                book::tighten(&dir, dataset, epsilon_limit).await?;
+                ledger::tighten(&dir, dataset, epsilon_limit).await?;
                 let outcome = format!("{dataset}: epsilon {epsilon_limit}");
-                note_done(&dir.storage().await?, "budget tighten", &outcome).await
+                audit_command(&dir.storage().await?, "budget tighten", &outcome).await
             }
             Self::Absorb { dir, file, key } => {
-                let (dir, _lock) = dir.with_book("budget absorb").await?;
-                book::absorb(&dir, &file, key.as_deref()).await?;
-                note_done(&dir.storage().await?, "budget absorb", &file.to_string_lossy()).await
+                let (dir, _lock) = dir.lock_ledger("budget absorb").await?;
+                ledger::absorb(&dir, &file, key.as_deref()).await?;
+                audit_command(&dir.storage().await?, "budget absorb", &file.to_string_lossy()).await
             }
-            Self::Export(dir) => book::export(&dir.open()?).await,
+            Self::Export(dir) => ledger::export(&dir.open()?).await,
             Self::Verify { dir, export, head } => {
                 let dir = dir.open()?;
-                book::verify(&dir, export.as_deref(), head.as_deref()).await
+                ledger::verify(&dir, export.as_deref(), head.as_deref()).await
             }
-            Self::Audit { file, key } => book::audit(&file, &key),
+            Self::Audit { file, key } => ledger::audit(&file, &key),
             Self::Recover { dir, how } => {
-                let (dir, _lock) = dir.alone("budget recover").await?;
+                let (dir, _lock) = dir.lock_exclusive("budget recover").await?;
                 let what = match how {
                     Recover { export: Some(file), .. } => {
-                        book::recover_from(&dir, &file).await?;
+                        ledger::recover_from(&dir, &file).await?;
                         "entries were restored from an export"
                     }
                     Recover { accept_head: Some(head), .. } => {
-                        book::accept_head(&dir, &head).await?;
+                        ledger::accept_head(&dir, &head).await?;
                         "the book was said to be the newest"
                     }
                     Recover { .. } => {
-                        book::write_off(&dir).await?;
+                        ledger::write_off(&dir).await?;
                         "every budget counts as spent"
                     }
                 };
-                let storage = dir.storage_as_it_is().await?;
-                context::go_on_with_record(&storage).await?;
-                note_done(&storage, "budget recover", what).await
+                let storage = dir.storage_unchecked().await?;
+                context::continue_audit_log(&storage).await?;
+                audit_command(&storage, "budget recover", what).await
             }
         }
     }

@@ -12,8 +12,11 @@ use serde::Serialize;
 use tributary_dp::{Part, SampledNoise, subsampled_gaussian};
 use tributary_job::{JobSpec, Operation, Plan};
 
-use crate::book::{Book, DatasetBook, DeltaCost, JobCost, PlannedReleases, ProtectedUnit, largest};
-use crate::commands::Dir;
+use crate::budget_ledger::{
+    BudgetAccount, BudgetLedger, DeltaCost, JobCost, PlannedReleases, ProtectedUnit,
+    largest_fitting,
+};
+use crate::commands::DataDirArg;
 
 /// The assumed record count of each agency. The cost does not depend on it.
 const ASSUMED_RECORDS: u64 = 10_000;
@@ -27,7 +30,7 @@ Examples:
       --noise-multiplier 4 --sampling-rate 0.1 --rounds 200")]
 pub struct PlanArgs {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     /// Only this dataset [default: every one].
     #[arg(long, value_name = "NAME")]
     dataset: Option<String>,
@@ -91,9 +94,9 @@ impl PlanArgs {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let request = self.request()?;
         let storage = self.dir.open()?.storage().await?;
-        let book = Book::replay(&storage.book().await?)?;
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
         let wanted = |name: &String| self.dataset.as_ref().is_none_or(|only| only == name);
-        let accounts = book.datasets().iter().filter(|(name, _)| wanted(name));
+        let accounts = ledger.accounts().iter().filter(|(name, _)| wanted(name));
         let forecasts: Vec<_> =
             accounts.map(|(name, account)| request.forecast(name, account)).collect();
         if forecasts.is_empty() {
@@ -112,7 +115,7 @@ impl PlanArgs {
 
     fn request(&self) -> anyhow::Result<Request> {
         if let Some(path) = &self.job {
-            return Request::of_job(path).with_context(|| format!("job {}", path.display()));
+            return Request::from_job_file(path).with_context(|| format!("job {}", path.display()));
         }
         let (Some(z), Some(q), Some(attempts)) =
             (self.noise_multiplier, self.sampling_rate, self.rounds)
@@ -122,23 +125,27 @@ impl PlanArgs {
         if attempts == 0 {
             bail!("--rounds = 0 releases nothing: give at least 1");
         }
-        Request::of_noise(q, z, attempts)
+        Request::from_noise(q, z, attempts)
     }
 }
 
 impl Request {
-    fn of_job(path: &Path) -> anyhow::Result<Self> {
+    fn from_job_file(path: &Path) -> anyhow::Result<Self> {
         let spec = JobSpec::from_toml(&std::fs::read_to_string(path)?)?;
         let plan = Plan::expected(&spec, &vec![ASSUMED_RECORDS; spec.agencies.len()], false)?;
-        let unit = ProtectedUnit::of(&spec, plan.main().version);
+        let unit = ProtectedUnit::from_job(&spec, plan.main().version);
         let Some(privacy) = &plan.privacy else {
             bail!("its mode is \"none\": exact sums would be released, and no budget bounds them");
         };
-        let cost = JobCost::of(privacy, unit.unwrap_or_default(), 0)?;
+        let cost = JobCost::from_privacy(privacy, unit.unwrap_or_default(), 0)?;
         Ok(Self { cost, unit })
     }
 
-    fn of_noise(sampling_rate: f64, noise_multiplier: f64, attempts: u32) -> anyhow::Result<Self> {
+    fn from_noise(
+        sampling_rate: f64,
+        noise_multiplier: f64,
+        attempts: u32,
+    ) -> anyhow::Result<Self> {
         let training = PlannedReleases {
             curve: subsampled_gaussian(sampling_rate, noise_multiplier)?,
             noise: Some(SampledNoise { sampling_rate, noise_multiplier }),
@@ -157,7 +164,7 @@ impl Request {
         Ok(Self { cost, unit: None })
     }
 
-    fn forecast(&self, dataset: &str, account: &DatasetBook) -> Forecast {
+    fn forecast(&self, dataset: &str, account: &BudgetAccount) -> Forecast {
         let (limit, status) = (&account.limit, account.status());
         let cost = JobCost { unit: self.unit.unwrap_or(limit.unit), ..self.cost.clone() };
         Forecast {
@@ -168,10 +175,10 @@ impl Request {
             limit: limit.epsilon,
             delta: limit.delta,
             order: limit.order,
-            share: account.part_of_all(&cost).min(f64::MAX),
+            share: account.fraction_of_limit(&cost).min(f64::MAX),
             fits: account.fits(&cost),
-            largest_rounds: most_rounds(&cost, |other| account.fits(other)),
-            jobs: account.repeats(&cost),
+            largest_rounds: max_affordable_rounds(&cost, |other| account.fits(other)),
+            jobs: account.count_affordable_runs(&cost),
             delta_share: limit.delta_share(&account.delta_terms()),
             unprotected: status.unprotected,
             unit: limit.unit,
@@ -181,8 +188,8 @@ impl Request {
 }
 
 /// Returns the maximum number of main attempts with which a job fits.
-fn most_rounds(cost: &JobCost, fits: impl Fn(&JobCost) -> bool) -> u32 {
-    let Some(main) = cost.main() else { return 0 };
+fn max_affordable_rounds(cost: &JobCost, fits: impl Fn(&JobCost) -> bool) -> u32 {
+    let Some(main) = cost.main_operation() else { return 0 };
     let with = |attempts: u32| {
         let mut other = cost.clone();
         if let Some(planned) = other.releases.get_mut(&main) {
@@ -195,7 +202,7 @@ fn most_rounds(cost: &JobCost, fits: impl Fn(&JobCost) -> bool) -> u32 {
     while bound < u32::MAX && with(bound) {
         bound = bound.saturating_mul(2);
     }
-    largest(bound, with)
+    largest_fitting(bound, with)
 }
 
 impl fmt::Display for Forecast {
@@ -241,61 +248,61 @@ impl fmt::Display for Forecast {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::book::{BookError, BudgetLimit};
+    use crate::budget_ledger::{BudgetError, BudgetLimit};
     use crate::fixtures::charge;
     use tributary_dp::Release;
     use tributary_secagg::Identity;
 
     const AT: &str = "2025-01-01T00:00:00Z";
 
-    fn book(identity: &Identity) -> Book {
-        let mut book = Book::replay(&[]).unwrap();
+    fn book(identity: &Identity) -> BudgetLedger {
+        let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let limit = BudgetLimit::new(4.0, 1e-6).unwrap();
-        book.register("flights", limit, AT, identity).unwrap();
-        book
+        ledger.register("flights", limit, AT, identity).unwrap();
+        ledger
     }
 
     fn request(attempts: u32) -> Request {
-        Request::of_noise(0.1, 4.0, attempts).unwrap()
+        Request::from_noise(0.1, 4.0, attempts).unwrap()
     }
 
     /// Runs a job from its first release to its last.
     fn run(
-        book: &mut Book,
+        ledger: &mut BudgetLedger,
         job: &str,
         attempts: u32,
         identity: &Identity,
-    ) -> Result<(), BookError> {
+    ) -> Result<(), BudgetError> {
         let cost = request(attempts).cost;
-        book.reserve("flights", job, &cost, AT, identity)?;
+        ledger.reserve("flights", job, &cost, AT, identity)?;
         let curve = &cost.releases[&Operation::MAIN].curve;
         for round in 0..attempts {
-            book.charge("flights", charge(job, round), Some(curve), AT, identity)?;
+            ledger.charge("flights", charge(job, round), Some(curve), AT, identity)?;
         }
-        book.close(job, AT, identity).map(drop)
+        ledger.close(job, AT, identity).map(drop)
     }
 
     #[test]
     fn the_forecast_is_what_the_book_does() {
         let identity = Identity::generate().unwrap();
-        let mut book = book(&identity);
-        let forecast = |book: &Book, attempts| {
-            request(attempts).forecast("flights", &book.datasets()["flights"])
+        let mut ledger = book(&identity);
+        let forecast = |ledger: &BudgetLedger, attempts| {
+            request(attempts).forecast("flights", &ledger.accounts()["flights"])
         };
-        let before = forecast(&book, 100);
+        let before = forecast(&ledger, 100);
         assert!(before.fits && before.jobs > 1 && before.committed == 0.0);
         for job in 0..before.jobs {
-            run(&mut book, &format!("job {job}"), 100, &identity).unwrap();
+            run(&mut ledger, &format!("job {job}"), 100, &identity).unwrap();
         }
-        assert!(run(&mut book, "one more", 100, &identity).is_err(), "the forecast was too low");
-        let after = forecast(&book, 100);
+        assert!(run(&mut ledger, "one more", 100, &identity).is_err(), "the forecast was too low");
+        let after = forecast(&ledger, 100);
         assert!(!after.fits && after.jobs == 0 && after.would_be > after.limit);
         assert!(after.to_string().contains("DOES NOT FIT"));
         let left = after.largest_rounds;
         assert!(left < 100);
-        assert!(run(&mut book, "too many", left + 1, &identity).is_err());
+        assert!(run(&mut ledger, "too many", left + 1, &identity).is_err());
         if left > 0 {
-            run(&mut book, "the rest", left, &identity).unwrap();
+            run(&mut ledger, "the rest", left, &identity).unwrap();
         }
     }
 
@@ -305,10 +312,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("question.toml");
         std::fs::write(&path, crate::fixtures::questions::QUESTION).unwrap();
-        let request = Request::of_job(&path).unwrap();
-        let book = book(&Identity::generate().unwrap());
-        let account = &book.datasets()["flights"];
-        let planned = &request.cost.releases[&request.cost.main().unwrap()];
+        let request = Request::from_job_file(&path).unwrap();
+        let ledger = book(&Identity::generate().unwrap());
+        let account = &ledger.accounts()["flights"];
+        let planned = &request.cost.releases[&request.cost.main_operation().unwrap()];
         let release = Release::derive(planned.parameters.as_ref().unwrap()).unwrap();
         let told = account.limit.terms().share_of(&release).unwrap();
         let forecast = request.forecast("flights", account);
@@ -321,6 +328,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("job.toml");
         std::fs::write(&path, "name = 1").unwrap();
-        assert!(Request::of_job(&path).is_err());
+        assert!(Request::from_job_file(&path).is_err());
     }
 }

@@ -7,17 +7,17 @@ use tributary_process::eprintln_hint;
 use tributary_wire::DatasetName;
 
 use super::part::PartArgs;
-use super::{check, written};
-use crate::book::{Book, BudgetLimit, MIN_DELTA, ProtectedUnit};
-use crate::commands::Dir;
+use super::{check, format_detection};
+use crate::budget_ledger::{BudgetLedger, BudgetLimit, MIN_DELTA, ProtectedUnit};
+use crate::commands::DataDirArg;
 use crate::commands::support::context;
 use crate::commands::support::names::DatasetArgument;
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Kind, Records};
 use crate::datasets::{declared, duplicates, version};
 use crate::session::timestamp;
-use crate::state::aside;
 use crate::state::audit::{self, Event};
+use crate::state::ledger_handover;
 use crate::state::storage::{DatasetRow, Source};
 
 /// The default epsilon limit of a dataset.
@@ -29,7 +29,7 @@ pub(crate) const DEFAULT_DELTA: f64 = 1e-6;
 #[derive(Debug, clap::Args)]
 pub struct AddArgs {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     #[command(flatten)]
     name: DatasetArgument,
     /// The file. It is read in place and never copied.
@@ -79,7 +79,7 @@ impl AddArgs {
         epsilon_limit: f64,
     ) -> Self {
         Self {
-            dir: Dir { data_dir: dir.path().to_owned() },
+            dir: DataDirArg { data_dir: dir.path().to_owned() },
             name: DatasetArgument::new(name),
             path,
             format: None,
@@ -97,7 +97,9 @@ impl AddArgs {
         let name = DatasetName::new(self.name.as_str())?;
         let budget = match self.shares_budget_with {
             Some(other) => BudgetSource::SharedWith(other),
-            None => BudgetSource::Own(terms(self.epsilon_limit, self.delta)?.for_unit(self.unit)),
+            None => {
+                BudgetSource::Own(budget_limit(self.epsilon_limit, self.delta)?.for_unit(self.unit))
+            }
         };
         let dir = self.dir.open()?;
         let path = std::fs::canonicalize(&self.path)
@@ -107,28 +109,32 @@ impl AddArgs {
         let mut source = Source { kind: self.format.unwrap_or_default(), mapping };
         let refused = || format!("{} is not registered", path.display());
         let unit = match &budget {
-            BudgetSource::SharedWith(other) => written::protected_unit(&dir, other).await?,
+            BudgetSource::SharedWith(other) => {
+                format_detection::protected_unit(&dir, other).await?
+            }
             BudgetSource::Own(limit) => limit.unit,
         };
-        let counted = written::complete(unit, &path, &mut source).with_context(refused)?;
+        let counted =
+            format_detection::detect_format(unit, &path, &mut source).with_context(refused)?;
         let mut records = source.records(&path).map_err(anyhow::Error::msg)?;
         if !dir.storage().await?.datasets().await?.is_empty() {
             // The table is read again to compare it with the existing datasets.
             records = records.snapshot().with_context(refused)?;
         }
-        let rows = records.check_after(counted, self.declared_records.unwrap_or(0));
+        let rows = records.check_with_row_count(counted, self.declared_records.unwrap_or(0));
         let rows = rows.with_context(refused)?;
         let declared = match self.declared_records {
             Some(0) => bail!("--declared-records must be at least 1"),
             Some(declared) => declared,
-            None => declared(&dir, name.as_str(), rows).await?,
+            None => default_declared_records(&dir, name.as_str(), rows).await?,
         };
-        let named = self.declared_records.and_then(|n| remark_on(name.as_str(), n, rows));
+        let named =
+            self.declared_records.and_then(|n| declared_count_warning(name.as_str(), n, rows));
         if let Some(remark) = named {
             eprintln!("warning: {remark}");
         }
         let name = name.as_str();
-        if add(&dir, name, &path, &source, declared, &budget).await? {
+        if register_dataset(&dir, name, &path, &source, declared, &budget).await? {
             warn_of_overlaps(&dir, name, &records).await?;
         }
         if self.declared_records.is_none() {
@@ -151,7 +157,7 @@ pub(super) enum BudgetSource {
 }
 
 /// Registers a table with a new or shared account. Returns `false` if it is already registered on the same terms.
-pub(super) async fn add(
+pub(super) async fn register_dataset(
     dir: &DataDir,
     name: &str,
     path: &Path,
@@ -165,14 +171,14 @@ pub(super) async fn add(
     let content = content.with_context(|| format!("reading {}", path.display()))?;
     let compared = storage.datasets().await?;
     let mut copies = duplicates::duplicates_of(path, &content, &compared);
-    let _book = aside::take_book(dir.path(), "dataset add").await?;
+    let _book = ledger_handover::lock_ledger(dir.path(), "dataset add").await?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!(
             "{name} has been withdrawn since {}, and no job can use it again: choose another name",
             row.since()
         );
     }
-    let mut book = Book::replay(&storage.book().await?)?;
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let row = DatasetRow {
         name: name.to_owned(),
         path: path.to_str().context("the path is not UTF-8")?.to_owned(),
@@ -183,14 +189,15 @@ pub(super) async fn add(
     let known = storage.datasets().await?;
     if let Some(old) = known.iter().find(|d| d.name == name) {
         let same = (&old.path, old.declared_records) == (&row.path, row.declared_records);
-        if !same || !holds(&book, name, terms) {
+        if !same || !has_terms(&ledger, name, terms) {
             bail!(
                 "a dataset {name} is already registered, with another file, count or budget; its terms cannot be \
                  changed. If the count was a mistake, `dataset declare` corrects it"
             );
         }
         // Ignore the detected format, which an older registration may lack.
-        if written::by_owner(&old.source) != written::by_owner(source) {
+        if format_detection::owner_settings(&old.source) != format_detection::owner_settings(source)
+        {
             bail!(
                 "{name} was registered before, with the same terms but another format or mapping: \
                  `dataset map` replaces a mapping"
@@ -204,7 +211,7 @@ pub(super) async fn add(
         copies = duplicates::duplicates_of(path, &content, &known);
     }
     for (other, how) in copies {
-        if !shares(&book, terms, &other.name) {
+        if !would_share(&ledger, terms, &other.name) {
             bail!(
                 "{} {how}, as {}: one table has one budget. A second name for it is possible with \
                  --shares-budget-with {}",
@@ -217,23 +224,23 @@ pub(super) async fn add(
     let (at, identity) = (timestamp(), dir.identity()?);
     // A ledger recovered from an export may have datasets that the database lacks.
     let entry = match terms {
-        _ if holds(&book, name, terms) => None,
-        BudgetSource::Own(limit) => Some(book.register(name, *limit, &at, &identity)?),
-        BudgetSource::SharedWith(other) => Some(book.share(name, other, &at, &identity)?),
+        _ if has_terms(&ledger, name, terms) => None,
+        BudgetSource::Own(limit) => Some(ledger.register(name, *limit, &at, &identity)?),
+        BudgetSource::SharedWith(other) => Some(ledger.share(name, other, &at, &identity)?),
     };
     storage.add_dataset(&row, entry.as_ref()).await?;
     let event = Event::DatasetAdded {
         dataset: name.to_owned(),
         declared_records,
-        dataset_version: version::of_content(
+        dataset_version: version::from_content_hash(
             &content,
-            &version::salted(source, &storage.salt().await?),
+            &version::source_salt(source, &storage.salt().await?),
         ),
-        by: audit::operator(),
+        by: audit::describe_account(),
     };
-    context::note(&storage, &event).await?;
-    let account = book.account_of(name).unwrap_or(name);
-    let status = book.status(name).context("the dataset has no budget")?;
+    context::record_event(&storage, &event).await?;
+    let account = ledger.account_name(name).unwrap_or(name);
+    let status = ledger.status(name).context("the dataset has no budget")?;
     let whose = match account == name {
         true => "budget".to_owned(),
         false => format!("shares the budget of {account}:"),
@@ -246,26 +253,27 @@ pub(super) async fn add(
 }
 
 /// Returns whether the ledger has the dataset on these terms.
-fn holds(book: &Book, name: &str, terms: &BudgetSource) -> bool {
+fn has_terms(ledger: &BudgetLedger, name: &str, terms: &BudgetSource) -> bool {
     match terms {
         // Ignore the Renyi order, which stays the same when a limit is lowered.
         BudgetSource::Own(limit) => {
             let promise = |l: &BudgetLimit| (l.epsilon, l.delta, l.unit);
-            book.datasets().get(name).is_some_and(|d| promise(&d.limit) == promise(limit))
+            ledger.accounts().get(name).is_some_and(|d| promise(&d.limit) == promise(limit))
         }
         BudgetSource::SharedWith(other) => {
-            book.shared().contains_key(name) && book.account_of(name) == book.account_of(other)
+            ledger.shared().contains_key(name)
+                && ledger.account_name(name) == ledger.account_name(other)
         }
     }
 }
 
 /// Returns whether a dataset on these terms would share the account of `other`.
-fn shares(book: &Book, terms: &BudgetSource, other: &str) -> bool {
+fn would_share(ledger: &BudgetLedger, terms: &BudgetSource, other: &str) -> bool {
     match terms {
         BudgetSource::Own(_) => false,
         BudgetSource::SharedWith(with) => {
-            let account = book.account_of(with);
-            account.is_some() && account == book.account_of(other)
+            let account = ledger.account_name(with);
+            account.is_some() && account == ledger.account_name(other)
         }
     }
 }
@@ -273,15 +281,15 @@ fn shares(book: &Book, terms: &BudgetSource, other: &str) -> bool {
 /// Warns about tables that have rows in common but separate budgets, since they may contain the same people.
 async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let book = Book::replay(&storage.book().await?)?;
-    let account = book.account_of(name);
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let account = ledger.account_name(name);
     for other in storage.datasets().await? {
-        if book.account_of(&other.name) == account {
+        if ledger.account_name(&other.name) == account {
             continue;
         }
         let Ok(others) = other.records() else { continue };
         let Ok(share) = duplicates::common_rows(records, &others) else { continue };
-        if share >= duplicates::NOTABLE {
+        if share >= duplicates::OVERLAP_THRESHOLD {
             eprintln_hint!(
                 "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the same people, they \
                  now have two budgets, and nothing bounds the sum: `agency-node dataset share-budget {name} --with \
@@ -297,9 +305,9 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
 
 /// Returns a warning if the declared count is far from the table's. A difference is allowed, and declaring more is
 /// normal because tables grow.
-pub(super) fn remark_on(dataset: &str, declared: u64, rows: u64) -> Option<String> {
+pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
     if declared <= rows.saturating_mul(10) {
-        return declared::beyond(dataset, declared, rows);
+        return declared::excess_warning(dataset, declared, rows);
     }
     Some(format!(
         "--declared-records {declared}, and the table has {rows} rows. Jobs use the declared numbers: with one far \
@@ -308,7 +316,7 @@ pub(super) fn remark_on(dataset: &str, declared: u64, rows: u64) -> Option<Strin
     ))
 }
 
-pub(crate) fn terms(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
+pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
     if delta.is_nan() || delta < MIN_DELTA {
         bail!(
             "--delta {delta:e}: must be at least {MIN_DELTA:e}; the failure probability of masking \
@@ -316,11 +324,11 @@ pub(crate) fn terms(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
         );
     }
     BudgetLimit::new(epsilon, delta).with_context(|| {
-        let most = (1..=40).rev().map(f64::from).find(|e| BudgetLimit::new(*e, delta).is_some());
-        match most.filter(|most| epsilon > *most) {
-            Some(most) => format!(
+        let max_epsilon = (1..=40).rev().map(f64::from).find(|e| BudgetLimit::new(*e, delta).is_some());
+        match max_epsilon.filter(|max_epsilon| epsilon > *max_epsilon) {
+            Some(max_epsilon) => format!(
                 "an epsilon limit of {epsilon} at delta {delta:e}: what jobs deduct from delta besides their noise \
-                 grows with the limit, and a few of them would use it up. At most {most} works at this delta"
+                 grows with the limit, and a few of them would use it up. At most {max_epsilon} works at this delta"
             ),
             None => format!("an epsilon limit of {epsilon} at delta {delta:e} leaves nothing to spend"),
         }
@@ -328,7 +336,7 @@ pub(crate) fn terms(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLimit> {
 }
 
 /// Returns the default declared count: the dataset's existing one, or else a round number.
-async fn declared(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
+async fn default_declared_records(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
     let known = dir.storage().await?.datasets().await?;
     let known = known.iter().find(|row| row.name == name).map(|row| row.declared_records);
     Ok(known.unwrap_or_else(|| declared::default_for(rows)))
@@ -337,77 +345,86 @@ async fn declared(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::book::ProtectedUnit;
+    use crate::budget_ledger::ProtectedUnit;
 
     #[test]
     fn a_declared_count_that_does_not_fit_the_table_is_remarked_on() {
         assert_eq!(
-            [(47_000, 46_849), (1000, 100), (200, 200)].map(|(n, rows)| remark_on("d", n, rows)),
+            [(47_000, 46_849), (1000, 100), (200, 200)]
+                .map(|(n, rows)| declared_count_warning("d", n, rows)),
             [None, None, None]
         );
-        assert!(remark_on("d", 27, 27_000).unwrap().contains("may be cut off"));
-        assert!(remark_on("d", 50_000_000, 10).unwrap().contains("has 10 rows"));
+        assert!(declared_count_warning("d", 27, 27_000).unwrap().contains("may be cut off"));
+        assert!(declared_count_warning("d", 50_000_000, 10).unwrap().contains("has 10 rows"));
     }
 
     #[test]
     fn a_delta_that_cannot_hold_the_other_terms_is_named() {
-        let error = terms(2.0, 1e-10).unwrap_err().to_string();
+        let error = budget_limit(2.0, 1e-10).unwrap_err().to_string();
         assert!(error.contains("at least 1e-9"), "{error}");
-        assert!(terms(0.001, 1e-6).unwrap_err().to_string().contains("nothing to spend"));
-        terms(2.0, 1e-6).unwrap();
+        assert!(budget_limit(0.001, 1e-6).unwrap_err().to_string().contains("nothing to spend"));
+        budget_limit(2.0, 1e-6).unwrap();
     }
 
     #[tokio::test]
     async fn one_file_has_one_name_and_its_terms_are_for_good() {
-        let (root, dir) = crate::fixtures::enrolled();
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
-        let limit = |epsilon| BudgetSource::Own(terms(epsilon, 1e-6).unwrap());
-        add(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
-        add(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
-        let other = add(&dir, "b", &table, &Source::default(), 10, &limit(2.0))
+        let limit = |epsilon| BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
+        register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
+        register_dataset(&dir, "a", &table, &Source::default(), 10, &limit(2.0)).await.unwrap();
+        let other = register_dataset(&dir, "b", &table, &Source::default(), 10, &limit(2.0))
             .await
             .unwrap_err()
             .to_string();
         assert!(other.contains("as a: one table has one budget"), "{other}");
-        let person = terms(2.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
+        let person = budget_limit(2.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
         for (count, terms) in [(11, limit(2.0)), (10, limit(3.0)), (10, BudgetSource::Own(person))]
         {
-            assert!(add(&dir, "a", &table, &Source::default(), count, &terms).await.is_err());
+            assert!(
+                register_dataset(&dir, "a", &table, &Source::default(), count, &terms)
+                    .await
+                    .is_err()
+            );
         }
         let storage = dir.storage().await.unwrap();
         assert_eq!(storage.datasets().await.unwrap().len(), 1);
-        assert_eq!(storage.book().await.unwrap().len(), 1);
+        assert_eq!(storage.ledger_entries().await.unwrap().len(), 1);
         // Registering the dataset again without a count keeps the declared one.
-        assert_eq!(declared(&dir, "a", 1).await.unwrap(), 10);
-        assert_eq!(declared(&dir, "new", 1).await.unwrap(), 100);
+        assert_eq!(default_declared_records(&dir, "a", 1).await.unwrap(), 10);
+        assert_eq!(default_declared_records(&dir, "new", 1).await.unwrap(), 100);
     }
 
     #[tokio::test]
     async fn a_copy_gets_no_budget_of_its_own_but_may_share_one() {
-        let (root, dir) = crate::fixtures::enrolled();
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
         let (table, copy) = (root.path().join("t.csv"), root.path().join("copy.csv"));
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
         std::fs::copy(&table, &copy).unwrap();
-        let own = BudgetSource::Own(terms(2.0, 1e-6).unwrap());
-        add(&dir, "a", &table, &Source::default(), 10, &own).await.unwrap();
-        let refused =
-            add(&dir, "b", &copy, &Source::default(), 10, &own).await.unwrap_err().to_string();
+        let own = BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
+        register_dataset(&dir, "a", &table, &Source::default(), 10, &own).await.unwrap();
+        let refused = register_dataset(&dir, "b", &copy, &Source::default(), 10, &own)
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("is a copy of a file"), "{refused}");
         assert!(refused.contains("--shares-budget-with a"), "{refused}");
         let of = |name: &str| BudgetSource::SharedWith(name.into());
-        assert!(add(&dir, "b", &copy, &Source::default(), 10, &of("none")).await.is_err());
+        assert!(
+            register_dataset(&dir, "b", &copy, &Source::default(), 10, &of("none")).await.is_err()
+        );
         for _ in 0..2 {
-            add(&dir, "b", &copy, &Source::default(), 10, &of("a")).await.unwrap();
+            register_dataset(&dir, "b", &copy, &Source::default(), 10, &of("a")).await.unwrap();
         }
         // Sharing with a dataset that itself shares an account resolves to that account.
-        add(&dir, "c", &copy, &Source::default(), 10, &of("b")).await.unwrap();
+        register_dataset(&dir, "c", &copy, &Source::default(), 10, &of("b")).await.unwrap();
         let storage = dir.storage().await.unwrap();
-        let book = Book::replay(&storage.book().await.unwrap()).unwrap();
-        assert_eq!((book.account_of("b"), book.account_of("c")), (Some("a"), Some("a")));
-        assert_eq!(book.datasets().len(), 1);
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
+        assert_eq!((ledger.account_name("b"), ledger.account_name("c")), (Some("a"), Some("a")));
+        assert_eq!(ledger.accounts().len(), 1);
         assert!(
-            add(&dir, "b", &copy, &Source::default(), 10, &own).await.is_err(),
+            register_dataset(&dir, "b", &copy, &Source::default(), 10, &own).await.is_err(),
             "terms cannot be changed"
         );
     }

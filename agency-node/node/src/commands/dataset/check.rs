@@ -11,16 +11,16 @@ use tributary_job::catalogue::DatasetCard;
 use tributary_process::{eprintln_hint, println_hint};
 
 use super::part::inherit;
-use crate::book::ProtectedUnit;
+use crate::budget_ledger::ProtectedUnit;
 use crate::commands::support::context;
-use crate::commands::support::context::registered;
+use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
 use crate::datasets::{duplicates, format_changes, version};
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, DatasetRow, Source};
 
 /// The options of a dataset check.
-pub(super) struct Check<'a> {
+pub(super) struct CheckOptions<'a> {
     pub(super) name: &'a str,
     pub(super) job: &'a Path,
     /// A mapping to use instead of the stored one.
@@ -34,9 +34,12 @@ pub(super) struct Check<'a> {
 }
 
 /// Reads the table as the job specifies and prints a report.
-pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Result<()> {
+pub(super) fn check_dataset(
+    datasets: &[DatasetRow],
+    check: &CheckOptions<'_>,
+) -> anyhow::Result<()> {
     let name = check.name;
-    let mut row = registered(datasets, name)?.clone();
+    let mut row = find_dataset(datasets, name)?.clone();
     let text = std::fs::read_to_string(check.job)
         .with_context(|| format!("reading the job file {}", check.job.display()))?;
     let spec = JobSpec::from_toml(&text)?;
@@ -47,7 +50,7 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
     if let Some(file) = check.mapping {
         row.source.mapping = inherit(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
         // Complete the mapping as `dataset map` would.
-        super::written::complete(check.unit, Path::new(&row.path), &mut row.source)
+        super::format_detection::detect_format(check.unit, Path::new(&row.path), &mut row.source)
             .with_context(wrong)?;
     }
     let records = row.records().map_err(anyhow::Error::msg).with_context(wrong)?;
@@ -55,7 +58,7 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
         println_hint!("warning: {warning}");
     }
     if let Some(query) = &spec.query {
-        let report = records.report_question(query).with_context(wrong)?;
+        let report = records.report_for_query(query).with_context(wrong)?;
         report.remarks().iter().for_each(|remark| println!("warning: {remark}"));
         println!("{name} has the columns that query {} reads", spec.name);
         return Ok(());
@@ -72,16 +75,16 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
             let other = (0..data.len() as u32).filter(is_other).count();
             println!("{}: {other} of them are in none of the job's groups", groups.column);
         }
-        println!("{}", cost(start.elapsed().as_secs_f64()));
+        println!("{}", describe_usage(start.elapsed().as_secs_f64()));
         return Ok(());
     }
-    let report = records.report(&spec.data).with_context(wrong)?.of_job(&spec);
+    let report = records.report(&spec.data).with_context(wrong)?.with_job_targets(&spec);
     println!("{name} ({}), read as job {} describes it", records.description(), spec.name);
     println!("This report is about your records: it is for you alone and was sent nowhere.\n");
-    print!("{}", report.shown(check.codes));
-    println!("{}", cost(start.elapsed().as_secs_f64()));
+    print!("{}", report.display(check.codes));
+    println!("{}", describe_usage(start.elapsed().as_secs_f64()));
     if spec.privacy.mode.is_private() {
-        let warnings = super::extremes::of_job(&spec.data, &records).with_context(wrong)?;
+        let warnings = super::extremes::bound_warnings(&spec.data, &records).with_context(wrong)?;
         warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     }
     let used = report.used;
@@ -91,11 +94,15 @@ pub(super) fn check(datasets: &[DatasetRow], check: &Check<'_>) -> anyhow::Resul
 }
 
 /// Stores a new mapping for a registered dataset if it fits the file, together with its audit event.
-pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyhow::Result<()> {
+pub(super) async fn replace_mapping(
+    dir: &DataDir,
+    name: &str,
+    file: Option<&Path>,
+) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let before = registered(&storage.datasets().await?, name)?.clone();
-    store(dir, &before, file.map(read_mapping).transpose()?).await?;
-    if let Some(remark) = remark_on_loss(name, &before.source).filter(|_| file.is_none()) {
+    let before = find_dataset(&storage.datasets().await?, name)?.clone();
+    store_mapping(dir, &before, file.map(read_mapping).transpose()?).await?;
+    if let Some(remark) = removed_mapping_warning(name, &before.source).filter(|_| file.is_none()) {
         eprintln!("warning: {remark}");
     }
     Ok(())
@@ -103,9 +110,9 @@ pub(super) async fn map(dir: &DataDir, name: &str, file: Option<&Path>) -> anyho
 
 /// Detects the format of a registered dataset again, below the mapping that its owner wrote.
 pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
-    let before = registered(&dir.storage().await?.datasets().await?, name)?.clone();
-    let (_, own) = super::written::by_owner(&before.source);
-    let stored = store(dir, &before, (!own.is_empty()).then(|| own.to_owned())).await;
+    let before = find_dataset(&dir.storage().await?.datasets().await?, name)?.clone();
+    let (_, own) = super::format_detection::owner_settings(&before.source);
+    let stored = store_mapping(dir, &before, (!own.is_empty()).then(|| own.to_owned())).await;
     let needs_settings = |error: &anyhow::Error| {
         matches!(error.downcast_ref(), Some(RegistrationError::NeedsSettings { .. }))
     };
@@ -120,27 +127,33 @@ pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
     stored
 }
 
-async fn store(dir: &DataDir, before: &DatasetRow, mapping: Option<String>) -> anyhow::Result<()> {
+async fn store_mapping(
+    dir: &DataDir,
+    before: &DatasetRow,
+    mapping: Option<String>,
+) -> anyhow::Result<()> {
     let (storage, name) = (dir.storage().await?, before.name.as_str());
     let mut row = before.clone();
     row.source.mapping = inherit(mapping, before.source.mapping.as_deref())?;
     let stays = || format!("the mapping of {name} stays as it was");
-    let unit = super::written::protected_unit(dir, name).await?;
-    let counted = super::written::complete(unit, Path::new(&row.path), &mut row.source);
+    let unit = super::format_detection::protected_unit(dir, name).await?;
+    let counted =
+        super::format_detection::detect_format(unit, Path::new(&row.path), &mut row.source);
     let counted = counted.with_context(stays)?;
     let records = row.records().map_err(anyhow::Error::msg)?;
-    let rows = records.check_after(counted, row.declared_records).with_context(stays)?;
+    let rows = records.check_with_row_count(counted, row.declared_records).with_context(stays)?;
     if row.source != before.source {
         let content = duplicates::content_hash(Path::new(&row.path));
         let content = content.with_context(|| row.path.clone()).with_context(stays)?;
-        let _book = crate::state::aside::take_book(dir.path(), "dataset map").await?;
-        if *registered(&storage.datasets().await?, name)? != *before {
+        let _book = crate::state::ledger_handover::lock_ledger(dir.path(), "dataset map").await?;
+        if *find_dataset(&storage.datasets().await?, name)? != *before {
             anyhow::bail!("another process has just changed {name}; nothing was changed");
         }
         let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
-        let read_by = |source| version::of_content(&content, &version::salted(source, &salt));
+        let read_by =
+            |source| version::from_content_hash(&content, &version::source_salt(source, &salt));
         let (unmapped, is) = (read_by(&before.source), read_by(&row.source));
-        let lines = storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await?;
+        let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await?;
         let known = audit::dataset_versions(&lines)?.remove(name);
         // Otherwise a replaced file would be recorded as only a new mapping.
         if let Some(was) = known.clone().filter(|known| *known != unmapped) {
@@ -152,22 +165,23 @@ async fn store(dir: &DataDir, before: &DatasetRow, mapping: Option<String>) -> a
             dataset: name.to_owned(),
             was: known.map_or_else(|| audit::NOT_RECORDED.to_owned(), |_| unmapped),
             is,
-            by: audit::operator(),
+            by: audit::describe_account(),
         };
         let change = Change::Map { dataset: name, mapping: row.source.mapping.as_deref() };
         storage.record(&at, &event, change).await?;
     }
     println!("{name}: {}, {rows} rows", records.description());
     if let Some(text) = storage.cards().await?.get(name) {
-        let warnings = super::card::within_reach(&DatasetCard::from_canonical(text)?, &records)?;
+        let warnings =
+            super::card::exposure_warnings(&DatasetCard::from_canonical(text)?, &records)?;
         warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     }
     Ok(())
 }
 
 /// Returns a warning that a mapping was removed, or `None` if the owner had written none.
-fn remark_on_loss(name: &str, before: &Source) -> Option<String> {
-    let (_, mapping) = super::written::by_owner(before);
+fn removed_mapping_warning(name: &str, before: &Source) -> Option<String> {
+    let (_, mapping) = super::format_detection::owner_settings(before);
     (!mapping.trim().is_empty()).then(|| {
         format!(
             "without --mapping the table is read as it is, and the mapping that {name} had is gone. To restore it, \
@@ -183,7 +197,7 @@ pub(super) fn read_mapping(file: &Path) -> anyhow::Result<String> {
 }
 
 /// Describes the reading time and, if the system reports it, this process's peak memory.
-fn cost(seconds: f64) -> String {
+fn describe_usage(seconds: f64) -> String {
     let status = std::fs::read_to_string(PathBuf::from("/proc/self/status")).unwrap_or_default();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let peak = peak.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
@@ -198,7 +212,7 @@ fn cost(seconds: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::datasets::version::Versions;
+    use crate::datasets::version::VersionTracker;
     use tributary_ledger::Entry;
 
     fn registered(path: &Path, source: Source) -> [DatasetRow; 1] {
@@ -212,7 +226,7 @@ mod tests {
         let (table, job) = (dir.path().join("t.csv"), dir.path().join("job.toml"));
         std::fs::write(&job, crate::fixtures::JOB).unwrap();
         let rows = registered(&table, Source::default());
-        let of = |name| Check {
+        let of = |name| CheckOptions {
             name,
             job: &job,
             mapping: None,
@@ -222,7 +236,7 @@ mod tests {
         };
         let verdict = |text: &str| {
             std::fs::write(&table, text).unwrap();
-            check(&rows, &of("d")).map_err(|e| format!("{e:#}"))
+            check_dataset(&rows, &of("d")).map_err(|e| format!("{e:#}"))
         };
         verdict("x,y\n1,0\n2,1\n").unwrap();
         for (text, words) in [
@@ -234,7 +248,7 @@ mod tests {
             let error = verdict(text).unwrap_err();
             assert!(words.iter().all(|w| error.contains(w)), "{error}");
         }
-        assert!(check(&rows, &of("e")).is_err());
+        assert!(check_dataset(&rows, &of("e")).is_err());
     }
 
     #[test]
@@ -248,7 +262,7 @@ mod tests {
         std::fs::write(path("m.toml"), mapping).unwrap();
         let rows = registered(&path("t.csv"), Source::default());
         let (job, file) = (path("job.toml"), path("m.toml"));
-        let with = |mapping| Check {
+        let with = |mapping| CheckOptions {
             name: "d",
             job: &job,
             mapping,
@@ -256,59 +270,60 @@ mod tests {
             codes: true,
             assets: Assets::none(),
         };
-        assert!(check(&rows, &with(None)).is_err());
-        check(&rows, &with(Some(&file))).unwrap();
+        assert!(check_dataset(&rows, &with(None)).is_err());
+        check_dataset(&rows, &with(Some(&file))).unwrap();
         std::fs::write(path("m.toml"), mapping.replace("wert", "wirt")).unwrap();
-        let error = format!("{:#}", check(&rows, &with(Some(&file))).unwrap_err());
+        let error = format!("{:#}", check_dataset(&rows, &with(Some(&file))).unwrap_err());
         assert!(error.contains("columns.x") && error.contains("did you mean \"wert\"?"), "{error}");
         // The mapping does not declare the number format, so it is detected as it would be when storing the mapping.
         std::fs::write(path("m.toml"), mapping).unwrap();
         std::fs::write(path("t.csv"), "wert;krank\n2,5;ja\n1,0;nein\n").unwrap();
-        check(&rows, &with(Some(&file))).unwrap();
+        check_dataset(&rows, &with(Some(&file))).unwrap();
     }
 
     #[tokio::test]
     async fn a_mapping_is_stored_if_it_fits_the_file() {
-        let (root, dir) = crate::fixtures::enrolled();
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
         let (table, file) = (root.path().join("t.csv"), root.path().join("m.toml"));
         std::fs::write(&table, "wert,y\n1,0\n").unwrap();
         let [row] = registered(&table, Source::default());
         dir.storage().await.unwrap().add_dataset(&row, None).await.unwrap();
         std::fs::write(&file, "[columns.x]\nfrom = \"wert\"").unwrap();
         for _ in 0..2 {
-            map(&dir, "d", Some(&file)).await.unwrap();
+            replace_mapping(&dir, "d", Some(&file)).await.unwrap();
         }
         let stored = || async { dir.storage().await.unwrap().datasets().await.unwrap().remove(0) };
         assert!(stored().await.source.mapping.unwrap().contains("wert"));
         std::fs::write(&file, "[columns.x]\nfrom = \"nichts\"").unwrap();
-        let error = format!("{:#}", map(&dir, "d", Some(&file)).await.unwrap_err());
+        let error = format!("{:#}", replace_mapping(&dir, "d", Some(&file)).await.unwrap_err());
         assert!(error.contains("stays as it was") && error.contains("columns.x"), "{error}");
-        let remark = remark_on_loss("d", &stored().await.source).unwrap();
+        let remark = removed_mapping_warning("d", &stored().await.source).unwrap();
         assert!(remark.ends_with("\n[columns.x]\nfrom = \"wert\""), "{remark}");
-        map(&dir, "d", None).await.unwrap();
+        replace_mapping(&dir, "d", None).await.unwrap();
         let row = stored().await;
-        assert_eq!(remark_on_loss("d", &row.source), None);
-        assert_eq!(super::super::written::by_owner(&row.source), ("", ""));
+        assert_eq!(removed_mapping_warning("d", &row.source), None);
+        assert_eq!(super::super::format_detection::owner_settings(&row.source), ("", ""));
         let storage = dir.storage().await.unwrap();
         let lines = storage.audit_lines().await.unwrap();
         assert_eq!(lines.len(), 2, "once for each change: {lines:?}");
         let mapped = lines.iter().filter(|line| line.contains("\"event\":\"dataset-mapped\""));
         assert_eq!(mapped.count(), 2, "{lines:?}");
         // The daemon finds nothing new when it starts.
-        let now = Versions::of(&row, &storage.salt().await.unwrap()).now().unwrap();
+        let now =
+            VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
         assert_eq!(audit::dataset_versions(&lines).unwrap()["d"], now);
-        assert!(map(&dir, "e", None).await.is_err());
+        assert!(replace_mapping(&dir, "e", None).await.is_err());
     }
 
     #[tokio::test]
     async fn a_changed_export_is_reported_until_the_named_command_accepts_it() {
-        let (root, dir) = crate::fixtures::enrolled();
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
         let (table, file) = (root.path().join("t.csv"), root.path().join("m.toml"));
         std::fs::write(&table, "wert;y\n1.5;0\n").unwrap();
         let [row] = registered(&table, Source::default());
         dir.storage().await.unwrap().add_dataset(&row, None).await.unwrap();
         std::fs::write(&file, "[columns.x]\nfrom = \"wert\"").unwrap();
-        map(&dir, "d", Some(&file)).await.unwrap();
+        replace_mapping(&dir, "d", Some(&file)).await.unwrap();
         let state = || async {
             let row = dir.storage().await.unwrap().datasets().await.unwrap().remove(0);
             let records = row.records().unwrap();
@@ -331,15 +346,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_file_that_was_swapped_does_not_pass_for_a_new_mapping() {
-        let (root, dir) = crate::fixtures::enrolled();
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
         let (table, file) = (root.path().join("t.csv"), root.path().join("m.toml"));
         std::fs::write(&table, "wert,y\n1,0\n").unwrap();
         let [row] = registered(&table, Source::default());
         dir.storage().await.unwrap().add_dataset(&row, None).await.unwrap();
         std::fs::write(&file, "[columns.x]\nfrom = \"wert\"").unwrap();
-        map(&dir, "d", Some(&file)).await.unwrap();
+        replace_mapping(&dir, "d", Some(&file)).await.unwrap();
         std::fs::write(&table, "wert,y\n2,0\n").unwrap();
-        map(&dir, "d", None).await.unwrap();
+        replace_mapping(&dir, "d", None).await.unwrap();
         let lines = dir.storage().await.unwrap().audit_lines().await.unwrap();
         let event = |line: &String| {
             let entry: Entry = serde_json::from_str(line).unwrap();

@@ -11,7 +11,7 @@ use tributary_job::plan::MAX_RECORDS_PER_NODE;
 
 use super::{add, card};
 use crate::commands::support::context;
-use crate::commands::support::context::registered;
+use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
 use crate::state::storage::{Change, Storage};
 
@@ -23,21 +23,22 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
         i64::MAX
     );
     let storage = dir.storage().await?;
-    let known = registered(&storage.datasets().await?, name)?.clone();
+    let known = find_dataset(&storage.datasets().await?, name)?.clone();
     // The dataset becomes eligible for training jobs, which could not read all of a larger table.
     if records <= MAX_RECORDS_PER_NODE && known.declared_records > MAX_RECORDS_PER_NODE {
         let table = known.records().map_err(anyhow::Error::msg)?;
         table.check().with_context(|| format!("{name} keeps its declared records"))?;
     }
-    let book = crate::state::aside::take_book(dir.path(), "dataset declare").await?;
-    let mut row = registered(&storage.datasets().await?, name)?.clone();
+    let ledger_lock =
+        crate::state::ledger_handover::lock_ledger(dir.path(), "dataset declare").await?;
+    let mut row = find_dataset(&storage.datasets().await?, name)?.clone();
     ensure!(row == known, "another process has just changed {name}; nothing was changed");
     if let Some(withdrawn) = storage.withdrawn().await?.get(name) {
         bail!("{name} has been withdrawn since {}: no job can use it again", withdrawn.since());
     }
     let (before, now) = (row.declared_records, context::now(&storage).await?);
     if before != records {
-        let jobs = unfinished(&storage, name).await?;
+        let jobs = unfinished_jobs(&storage, name).await?;
         ensure!(
             jobs.is_empty(),
             "{name} keeps its {before} declared records, because these jobs were made with that number and would \
@@ -47,7 +48,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
             jobs.join(", ")
         );
         let outcome = format!("{name} has {records} declared records instead of {before}");
-        let event = context::done("dataset declare", outcome.as_str());
+        let event = context::command_event("dataset declare", outcome.as_str());
         let change = Change::Declare { dataset: name, records };
         storage.record(&now.0, &event, change).await?;
         println!("{outcome}");
@@ -58,16 +59,16 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     if let Some(text) = storage.cards().await?.get(name) {
         let published = DatasetCard::from_canonical(text)?;
         if published.facts.records != records {
-            let facts = card::facts(dir, &storage, &row, &now).await?;
+            let facts = card::card_facts(dir, &storage, &row, &now).await?;
             let corrected = DatasetCard { facts, ..published };
             println!("{}", card::publish_card(&storage, &corrected, &now).await?);
         }
     }
     // The daemon does not wait while the table is read.
-    drop(book);
-    let rows = row.records().ok().and_then(|table| table.check_after(None, records).ok());
+    drop(ledger_lock);
+    let rows = row.records().ok().and_then(|table| table.check_with_row_count(None, records).ok());
     if let Some(rows) = rows
-        && let Some(remark) = add::remark_on(name, records, rows)
+        && let Some(remark) = add::declared_count_warning(name, records, rows)
     {
         eprintln!("warning: {remark}");
     }
@@ -75,18 +76,15 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
 }
 
 /// Names of the jobs on a dataset that are not over: their manifests have the number that is declared now.
-async fn unfinished(storage: &Storage, dataset: &str) -> anyhow::Result<Vec<String>> {
+async fn unfinished_jobs(storage: &Storage, dataset: &str) -> anyhow::Result<Vec<String>> {
     let (open, consent) = (storage.open_jobs().await?, storage.consent().await?);
     let name = |manifest: &str| {
         let spec = Manifest::from_canonical(manifest).ok()?.spec;
         (spec.dataset == dataset).then_some(spec.name)
     };
     // A query has already computed its sums, or ended with its daemon.
-    let mut names: Vec<String> = open
-        .iter()
-        .filter(|job| !job.is_question())
-        .filter_map(|job| name(&job.manifest))
-        .collect();
+    let mut names: Vec<String> =
+        open.iter().filter(|job| !job.is_query()).filter_map(|job| name(&job.manifest)).collect();
     let mut waiting = storage.requests().await?;
     waiting.retain(|request| {
         let is_open = || open.iter().any(|job| hex::encode(job.hash()) == request.job);
@@ -101,7 +99,7 @@ mod tests {
     use super::*;
     use crate::commands::requests::decide::record_refusal;
     use crate::commands::support::context::CommandContext;
-    use crate::engine::Record;
+    use crate::engine::StateChange;
     use crate::fixtures::steward::waiting;
     use crate::state::storage::Durable as _;
 
@@ -123,7 +121,7 @@ mod tests {
             Manifest::from_canonical(&manifest).unwrap().spec.name
         };
         refused(&name).await;
-        let context = CommandContext::of(dir.clone()).await.unwrap();
+        let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         record_refusal(&context, &job, "the number is wrong", false).await.unwrap();
         declare(&dir, "d", 4).await.unwrap();
         declare(&dir, "d", 4).await.unwrap();
@@ -134,11 +132,11 @@ mod tests {
 
         declare(&dir, "d", 10).await.unwrap();
         let manifest = storage.requests().await.unwrap().remove(0).manifest;
-        let accepted = Record::Accepted { entry: None, job: job.clone(), manifest };
+        let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
         storage.persist(&accepted).await.unwrap();
         refused(&name).await;
         let outcome = "completed".to_owned();
-        let ended = Record::Ended { entry: None, job, outcome, keeps: false };
+        let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };
         storage.persist(&ended).await.unwrap();
         declare(&dir, "d", 4).await.unwrap();
         for (name, records) in [("e", 4), ("d", 0)] {
@@ -148,15 +146,15 @@ mod tests {
 
     #[tokio::test]
     async fn the_card_says_the_new_number() {
-        let (root, dir) = crate::fixtures::enrolled();
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
-        let terms = add::BudgetSource::Own(add::terms(2.0, 1e-6).unwrap());
-        add::add(&dir, "d", &table, &Default::default(), 100, &terms).await.unwrap();
+        let terms = add::BudgetSource::Own(add::budget_limit(2.0, 1e-6).unwrap());
+        add::register_dataset(&dir, "d", &table, &Default::default(), 100, &terms).await.unwrap();
         let storage = dir.storage().await.unwrap();
         let row = storage.datasets().await.unwrap().remove(0);
         let now = context::now(&storage).await.unwrap();
-        let facts = card::facts(&dir, &storage, &row, &now).await.unwrap();
+        let facts = card::card_facts(&dir, &storage, &row, &now).await.unwrap();
         let text = "title = \"Visits\"\ndescription = \"Visits of patients\"\n\
                     contact = { name = \"Office\", email = \"data@nih.example\" }\n\
                     terms = { permission = \"GRU\" }\n";

@@ -6,7 +6,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
 use crate::datasets::records::Records;
 
 /// One warning for each such bound of a numeric feature or label. Reads the table once.
-pub(super) fn of_job(data: &DataSpec, records: &Records) -> anyhow::Result<Vec<String>> {
+pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Result<Vec<String>> {
     let features = data.features.iter().filter_map(|feature| match feature {
         FeatureSpec::Numeric { column, min, max, .. } => Some((column.clone(), [*min, *max])),
         FeatureSpec::Category { .. } | FeatureSpec::Block { .. } => None,
@@ -63,7 +63,7 @@ mod tests {
             let (path, source) = (table.to_str().unwrap().into(), Source::default());
             let row =
                 DatasetRow { name: "d".into(), path, declared_records: 9, content: None, source };
-            of_job(&data, &row.records().unwrap()).unwrap()
+            bound_warnings(&data, &row.records().unwrap()).unwrap()
         };
         let found = warnings("x,y\n0,0\n10,1\n");
         assert!(found.len() == 1 && found[0].contains("\"x\": the job's max = 10 "), "{found:?}");

@@ -5,17 +5,17 @@ pub(crate) mod card;
 mod check;
 mod declare;
 mod extremes;
+mod format_detection;
 pub(super) mod part;
 mod retire;
 mod share;
 mod withdraw;
-mod written;
 
 use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::Dir;
+use super::DataDirArg;
 use crate::commands::support::names::DatasetArgument;
 
 /// Register and list the datasets that jobs may ask for.
@@ -45,7 +45,7 @@ pub enum Dataset {
     /// what the job expects.
     Check {
         #[command(flatten)]
-        dataset: Named,
+        dataset: DatasetArgs,
         /// The TOML job file from the central team.
         #[arg(long, value_name = "JOB.toml")]
         job: PathBuf,
@@ -63,7 +63,7 @@ pub enum Dataset {
     /// progress it is as if the file had changed.
     Map {
         #[command(flatten)]
-        dataset: Named,
+        dataset: DatasetArgs,
         /// The new mapping. Without this option the table is read unmapped, and the previous mapping is printed.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
@@ -77,7 +77,7 @@ pub enum Dataset {
     /// declared number is published outside any privacy budget, so do not update it to track a growing table.
     Declare {
         #[command(flatten)]
-        dataset: Named,
+        dataset: DatasetArgs,
         /// The number of records to publish from now on.
         #[arg(long)]
         declared_records: u64,
@@ -87,7 +87,7 @@ pub enum Dataset {
     /// Works beside the running daemon, which notices within seconds.
     Retire {
         #[command(flatten)]
-        dataset: Named,
+        dataset: DatasetArgs,
         /// Let new jobs use it again.
         #[arg(long)]
         undo: bool,
@@ -99,7 +99,7 @@ pub enum Dataset {
     /// notices within seconds. For a reversible alternative, use `dataset retire`.
     Withdraw {
         #[command(flatten)]
-        dataset: Named,
+        dataset: DatasetArgs,
         /// The reason, which is stored only in this agency's audit log.
         #[arg(long, value_name = "TEXT")]
         reason: String,
@@ -115,7 +115,7 @@ pub enum Dataset {
     /// either.
     ShareBudget {
         #[command(flatten)]
-        dataset: Named,
+        dataset: DatasetArgs,
         /// The dataset whose budget is to be shared.
         #[arg(long, value_name = "NAME")]
         with: String,
@@ -131,19 +131,19 @@ pub enum Dataset {
     /// seconds.
     Card {
         #[command(flatten)]
-        dataset: Named,
+        dataset: DatasetArgs,
         #[command(flatten)]
         action: card::CardAction,
     },
     /// List the datasets.
-    List(Dir),
+    List(DataDirArg),
 }
 
 // The options that name a registered dataset.
 #[derive(Debug, clap::Args)]
-pub struct Named {
+pub struct DatasetArgs {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     #[command(flatten)]
     name: DatasetArgument,
 }
@@ -153,35 +153,35 @@ impl Dataset {
         match self {
             Self::Add(args) => args.run().await,
             Self::Convert(options) => Ok(tributary_convert::run(&options)?),
-            Self::Check { dataset: Named { dir, name }, job, mapping, codes } => {
+            Self::Check { dataset: DatasetArgs { dir, name }, job, mapping, codes } => {
                 let dir = dir.open()?;
                 let (storage, assets) = (dir.storage().await?, dir.assets());
                 let (name, mapping) = (name.as_str(), mapping.as_deref());
-                let unit = written::protected_unit(&dir, name).await?;
-                let check = check::Check { name, job: &job, mapping, unit, codes, assets };
-                check::check(&storage.datasets().await?, &check)
+                let unit = format_detection::protected_unit(&dir, name).await?;
+                let check = check::CheckOptions { name, job: &job, mapping, unit, codes, assets };
+                check::check_dataset(&storage.datasets().await?, &check)
             }
-            Self::Map { dataset: Named { dir, name }, redetect: true, .. } => {
+            Self::Map { dataset: DatasetArgs { dir, name }, redetect: true, .. } => {
                 check::redetect(&dir.open()?, name.as_str()).await
             }
-            Self::Map { dataset: Named { dir, name }, mapping, .. } => {
-                check::map(&dir.open()?, name.as_str(), mapping.as_deref()).await
+            Self::Map { dataset: DatasetArgs { dir, name }, mapping, .. } => {
+                check::replace_mapping(&dir.open()?, name.as_str(), mapping.as_deref()).await
             }
-            Self::Declare { dataset: Named { dir, name }, declared_records } => {
+            Self::Declare { dataset: DatasetArgs { dir, name }, declared_records } => {
                 declare::declare(&dir.open()?, name.as_str(), declared_records).await
             }
-            Self::Retire { dataset: Named { dir, name }, undo } => {
+            Self::Retire { dataset: DatasetArgs { dir, name }, undo } => {
                 retire::retire(&dir.open()?, name.as_str(), undo).await
             }
-            Self::Withdraw { dataset: Named { dir, name }, reason, yes } => {
+            Self::Withdraw { dataset: DatasetArgs { dir, name }, reason, yes } => {
                 withdraw::withdraw(&dir.open()?, name.as_str(), &reason, yes).await
             }
-            Self::ShareBudget { dataset: Named { dir, name }, with, leave_nothing } => {
-                let (dir, _lock) = dir.with_book("dataset share-budget").await?;
-                share::share(&dir, (name.as_str(), &with), leave_nothing).await
+            Self::ShareBudget { dataset: DatasetArgs { dir, name }, with, leave_nothing } => {
+                let (dir, _lock) = dir.lock_ledger("dataset share-budget").await?;
+                share::share_budget(&dir, (name.as_str(), &with), leave_nothing).await
             }
-            Self::Card { dataset: Named { dir, name }, action } => {
-                card::card(&dir.open()?, name.as_str(), &action).await
+            Self::Card { dataset: DatasetArgs { dir, name }, action } => {
+                card::run_card_action(&dir.open()?, name.as_str(), &action).await
             }
             Self::List(dir) => {
                 let storage = dir.open()?.storage().await?;

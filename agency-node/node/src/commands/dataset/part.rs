@@ -35,7 +35,7 @@ pub(super) fn inherit(new: Option<String>, stored: Option<&str>) -> anyhow::Resu
     let stored = stored.and_then(|text| Mapping::parse(text).ok()).unwrap_or_default();
     let mut keys = stored.part().to_table();
     let has_table = ["sheet", "member", "layout"].iter().any(|key| keys.contains_key(*key));
-    if !has_table || parsed.names_format() {
+    if !has_table || parsed.declares_format() {
         return Ok(new);
     }
     let own = parsed.part().to_table();

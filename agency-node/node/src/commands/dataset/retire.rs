@@ -8,10 +8,13 @@ use crate::data_dir::DataDir;
 /// Retires a dataset, or reinstates it.
 pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Result<()> {
     // Skip the head check, because a running daemon may be writing the ledger.
-    let storage = dir.storage_as_it_is().await?;
-    context::registered(&storage.datasets().await?, name)?;
+    let storage = dir.storage_unchecked().await?;
+    context::find_dataset(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
-        bail!("{name} has been withdrawn since {}: no job can use it again, and this cannot be undone", row.since());
+        bail!(
+            "{name} has been withdrawn since {}: no job can use it again, and this cannot be undone",
+            row.since()
+        );
     }
     match (undo, storage.retired().await?.get(name)) {
         (false, Some(since)) => {
@@ -29,7 +32,7 @@ pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Res
         true => format!("new jobs may use {name} again"),
     };
     let at = context::now(&storage).await?.0;
-    context::note_done(&storage, "dataset retire", &outcome).await?;
+    context::audit_command(&storage, "dataset retire", &outcome).await?;
     storage.retire(name, (!undo).then_some(&*at)).await?;
     println!("{outcome}; a job in progress continues, and budget and history stay");
     Ok(())
@@ -42,7 +45,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_dataset_is_retired_and_taken_back_and_the_record_says_so() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let (name, path) = ("d".to_owned(), "/x.csv".to_owned());
         let row = DatasetRow {

@@ -2,38 +2,38 @@
 
 use anyhow::ensure;
 
-use crate::book::{Book, BudgetStatus};
-use crate::commands::budget::book;
+use crate::budget_ledger::{BudgetLedger, BudgetStatus};
+use crate::commands::budget::ledger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::session::timestamp;
 
 /// Merges two datasets' accounts and their spending. With `allow_exhausted`, it does so even if no budget remains.
-pub(super) async fn share(
+pub(super) async fn share_budget(
     dir: &DataDir,
     (name, with): (&str, &str),
-    spent: bool,
+    allow_exhausted: bool,
 ) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let mut accounts = Book::replay(&storage.book().await?)?;
-    let account = accounts.account_of(name);
-    if account.is_some() && account == accounts.account_of(with) {
+    let mut accounts = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let account = accounts.account_name(name);
+    if account.is_some() && account == accounts.account_name(with) {
         println!("{name} and {with} already share one budget");
         return Ok(());
     }
-    let entry = accounts.join(name, with, &timestamp(), &dir.identity()?)?;
+    let entry = accounts.merge_accounts(name, with, &timestamp(), &dir.identity()?)?;
     let has_room = |status: BudgetStatus| status.share < 1.0 && status.delta_share < 1.0;
     ensure!(
-        spent || accounts.status(name).is_some_and(has_room),
+        allow_exhausted || accounts.status(name).is_some_and(has_room),
         "{name} and {with} together have spent what one budget allows, or the lower limit and the smaller delta of \
          both leave no room for what was spent on the other's terms: no job could use either any more. Nothing was \
          changed; --leave-nothing merges them anyway"
     );
     storage.append_all(&[entry]).await?;
     let outcome =
-        format!("{name} shares the budget of {}", accounts.account_of(name).unwrap_or(with));
-    context::note_done(&storage, "dataset share-budget", &outcome).await?;
-    book::print_accounts(&accounts);
+        format!("{name} shares the budget of {}", accounts.account_name(name).unwrap_or(with));
+    context::audit_command(&storage, "dataset share-budget", &outcome).await?;
+    ledger::print_accounts(&accounts);
     Ok(())
 }
 
@@ -43,34 +43,34 @@ mod tests {
 
     use tributary_job::Operation;
 
-    use super::super::add::{BudgetSource, add, terms};
+    use super::super::add::{BudgetSource, budget_limit, register_dataset};
     use super::*;
-    use crate::fixtures::{charge, cost, enrolled};
+    use crate::fixtures::{charge, cost, enrolled_data_dir};
     use crate::state::storage::Source;
 
     async fn register(dir: &DataDir, root: &Path, name: &str, epsilon: f64) {
         let table = root.join(name);
         std::fs::write(&table, format!("x,y\n1,{name}\n")).unwrap();
-        let terms = BudgetSource::Own(terms(epsilon, 1e-6).unwrap());
-        add(dir, name, &table, &Source::default(), 10, &terms).await.unwrap();
+        let terms = BudgetSource::Own(budget_limit(epsilon, 1e-6).unwrap());
+        register_dataset(dir, name, &table, &Source::default(), 10, &terms).await.unwrap();
     }
 
-    async fn stored(dir: &DataDir) -> Book {
-        Book::replay(&dir.storage().await.unwrap().book().await.unwrap()).unwrap()
+    async fn stored(dir: &DataDir) -> BudgetLedger {
+        BudgetLedger::replay(&dir.storage().await.unwrap().ledger_entries().await.unwrap()).unwrap()
     }
 
     #[tokio::test]
     async fn two_budgets_become_one_and_the_record_says_so() {
-        let (root, dir) = enrolled();
+        let (root, dir) = enrolled_data_dir();
         for name in ["a", "b"] {
             register(&dir, root.path(), name, 2.0).await;
         }
-        let unknown = share(&dir, ("b", "c"), false).await.unwrap_err().to_string();
+        let unknown = share_budget(&dir, ("b", "c"), false).await.unwrap_err().to_string();
         assert!(unknown.contains("dataset c has no budget"), "{unknown}");
         for _ in 0..2 {
-            share(&dir, ("b", "a"), false).await.unwrap();
+            share_budget(&dir, ("b", "a"), false).await.unwrap();
         }
-        assert_eq!(stored(&dir).await.account_of("b"), Some("a"));
+        assert_eq!(stored(&dir).await.account_name("b"), Some("a"));
         let lines = dir.storage().await.unwrap().audit_lines().await.unwrap();
         let told = lines.iter().filter(|line| line.contains("b shares the budget of a"));
         assert_eq!(told.count(), 1, "once");
@@ -78,7 +78,7 @@ mod tests {
 
     #[tokio::test]
     async fn budgets_that_leave_nothing_together_are_joined_on_purpose_alone() {
-        let (root, dir) = enrolled();
+        let (root, dir) = enrolled_data_dir();
         register(&dir, root.path(), "a", 2.0).await;
         register(&dir, root.path(), "b", 2.0).await;
         let (mut book, identity) = (stored(&dir).await, dir.identity().unwrap());
@@ -93,14 +93,14 @@ mod tests {
         }
         entries.extend(book.close("two", &at, &identity).unwrap());
         dir.storage().await.unwrap().append_all(&entries).await.unwrap();
-        let running = share(&dir, ("b", "a"), true).await.unwrap_err().to_string();
+        let running = share_budget(&dir, ("b", "a"), true).await.unwrap_err().to_string();
         assert!(running.contains("job one is in progress on the budget of a"), "{running}");
         let closed = book.close("one", &at, &identity).unwrap().unwrap();
         dir.storage().await.unwrap().append_all(&[closed]).await.unwrap();
-        let refused = share(&dir, ("b", "a"), false).await.unwrap_err().to_string();
+        let refused = share_budget(&dir, ("b", "a"), false).await.unwrap_err().to_string();
         assert!(refused.contains("--leave-nothing"), "{refused}");
-        assert_eq!(stored(&dir).await.datasets().len(), 2, "nothing was changed");
-        share(&dir, ("b", "a"), true).await.unwrap();
+        assert_eq!(stored(&dir).await.accounts().len(), 2, "nothing was changed");
+        share_budget(&dir, ("b", "a"), true).await.unwrap();
         assert!(stored(&dir).await.status("b").unwrap().share >= 1.0);
     }
 }

@@ -9,7 +9,7 @@ use tributary_wire::DatasetName;
 use tributary_wire::limits::MAX_TEXT_CHARS;
 use tributary_wire::session::Withdrawal;
 
-use crate::book::Book;
+use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::state::audit::{self, Event};
@@ -20,17 +20,17 @@ pub(super) async fn withdraw(
     dir: &DataDir,
     name: &str,
     reason: &str,
-    is_sure: bool,
+    confirmed: bool,
 ) -> anyhow::Result<()> {
     // Skip the head check, because a running daemon may be writing the ledger.
-    let storage = dir.storage_as_it_is().await?;
-    context::registered(&storage.datasets().await?, name)?;
+    let storage = dir.storage_unchecked().await?;
+    context::find_dataset(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         println!("{name} has been withdrawn since {}", row.since());
         return Ok(());
     }
     let reason = context::checked_reason(reason, MAX_TEXT_CHARS)?;
-    if !is_sure {
+    if !confirmed {
         let input = std::io::stdin();
         ensure!(
             input.is_terminal(),
@@ -44,11 +44,11 @@ pub(super) async fn withdraw(
     let digest = withdrawal_digest(&dir.config()?.agency, name, unix_seconds);
     let signature = dir.identity()?.sign(&digest.0);
     let withdrawal = Withdrawal { dataset: DatasetName::new(name)?, unix_seconds, signature };
-    let (dataset, by) = (name.to_owned(), audit::operator());
+    let (dataset, by) = (name.to_owned(), audit::describe_account());
     let event = Event::DatasetWithdrawn { dataset, reason: reason.clone(), by };
     let row = WithdrawnRow { withdrawal, reason };
     storage.record(&now.0, &event, Change::Withdraw(&row)).await?;
-    report(&storage, name).await
+    print_consequences(&storage, name).await
 }
 
 /// Asks the operator to confirm by typing the dataset's name.
@@ -62,8 +62,10 @@ fn confirm(name: &str, input: &mut impl BufRead) -> anyhow::Result<()> {
 }
 
 /// Prints the consequences of a withdrawal and their limits.
-async fn report(storage: &Storage, name: &str) -> anyhow::Result<()> {
-    println!("{name} is withdrawn: no job uses it again; its budget, history and audit events are kept");
+async fn print_consequences(storage: &Storage, name: &str) -> anyhow::Result<()> {
+    println!(
+        "{name} is withdrawn: no job uses it again; its budget, history and audit events are kept"
+    );
     let jobs = storage.open_jobs().await?;
     let running = jobs.iter().filter(|job| job.dataset().as_deref() == Some(name)).count();
     if running > 0 {
@@ -73,10 +75,12 @@ async fn report(storage: &Storage, name: &str) -> anyhow::Result<()> {
         "The daemon informs the aggregator, which marks the models that were trained on these data. That removes \
          nothing from them: only retraining without the data does"
     );
-    let (book, withdrawn) = (Book::replay(&storage.book().await?)?, storage.withdrawn().await?);
+    let (ledger, withdrawn) =
+        (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.withdrawn().await?);
     let mut others = storage.datasets().await?;
     others.retain(|row| {
-        !withdrawn.contains_key(&row.name) && book.account_of(&row.name) == book.account_of(name)
+        !withdrawn.contains_key(&row.name)
+            && ledger.account_name(&row.name) == ledger.account_name(name)
     });
     if !others.is_empty() {
         let names: Vec<_> = others.iter().map(|row| row.name.as_str()).collect();
@@ -90,24 +94,24 @@ async fn report(storage: &Storage, name: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::add::{BudgetSource, add, terms};
+    use super::super::add::{BudgetSource, budget_limit, register_dataset};
     use super::super::retire;
     use super::*;
-    use crate::fixtures::enrolled;
+    use crate::fixtures::enrolled_data_dir;
     use crate::state::storage::Source;
 
     #[tokio::test]
     async fn a_dataset_is_withdrawn_once_and_for_good() {
-        let (root, dir) = enrolled();
+        let (root, dir) = enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
         let register = async |name: &str, terms: BudgetSource| {
-            add(&dir, name, &table, &Source::default(), 10, &terms).await
+            register_dataset(&dir, name, &table, &Source::default(), 10, &terms).await
         };
-        let own = || BudgetSource::Own(terms(2.0, 1e-6).unwrap());
+        let own = || BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
         register("d", own()).await.unwrap();
         let storage = dir.storage().await.unwrap();
-        let before = storage.book().await.unwrap();
+        let before = storage.ledger_entries().await.unwrap();
         for (name, reason, words) in
             [("e", "consent ended", "no dataset e"), ("d", " ", "--reason")]
         {
@@ -127,7 +131,7 @@ mod tests {
         let lines = storage.audit_lines().await.unwrap();
         let told = lines.iter().filter(|line| line.contains("dataset-withdrawn"));
         assert_eq!(told.count(), 1, "once");
-        assert_eq!(storage.book().await.unwrap(), before, "the budget stays");
+        assert_eq!(storage.ledger_entries().await.unwrap(), before, "the budget stays");
 
         let again = register("d", own()).await.unwrap_err().to_string();
         assert!(again.contains("choose another name"), "{again}");

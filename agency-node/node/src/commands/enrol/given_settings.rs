@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use tributary_secagg::Identity;
 
-use crate::config::{Config, ENROLLED};
+use crate::config::{Config, ENROLMENT_KEYS};
 use crate::data_dir::DataDir;
 
 /// A file with the other settings.
@@ -22,7 +22,7 @@ impl GivenSettings {
         let text = tributary_files::read_text(path)?;
         // `merge` reports invalid TOML.
         let table: toml::Table = text.parse().unwrap_or_default();
-        if let Some(key) = ENROLLED.iter().find(|key| table.contains_key(**key)) {
+        if let Some(key) = ENROLMENT_KEYS.iter().find(|key| table.contains_key(**key)) {
             bail!("settings {}: `{key}` comes from the enrolment: leave it out", path.display());
         }
         Ok(Self { path: path.to_owned(), text })
@@ -31,7 +31,7 @@ impl GivenSettings {
     /// Returns the configuration as it will be after enrolment, with a placeholder name and key.
     pub(crate) fn check(&self, aggregator: &str) -> anyhow::Result<Config> {
         let any_key = Identity::generate()?.verifying_key().to_string();
-        Ok(self.whole([aggregator, "", &any_key])?.1)
+        Ok(self.merge([aggregator, "", &any_key])?.1)
     }
 
     /// Writes `node.toml`, unless the settings are refused.
@@ -42,8 +42,8 @@ impl GivenSettings {
         agency: &str,
         key: &str,
     ) -> anyhow::Result<()> {
-        let (text, config) = self.whole([aggregator, agency, key])?;
-        Ok(tributary_files::save(&dir.config_file(), text.as_bytes(), config.names_password())?)
+        let (text, config) = self.merge([aggregator, agency, key])?;
+        Ok(tributary_files::save(&dir.config_file(), text.as_bytes(), config.has_proxy_password())?)
     }
 
     /// Replaces the settings of an enrolled directory.
@@ -54,8 +54,8 @@ impl GivenSettings {
         Ok(())
     }
 
-    /// `node.toml` with these values of [`ENROLLED`].
-    fn whole(&self, values: [&str; 3]) -> anyhow::Result<(String, Config)> {
+    /// `node.toml` with these values of [`ENROLMENT_KEYS`].
+    fn merge(&self, values: [&str; 3]) -> anyhow::Result<(String, Config)> {
         let text = format!("{}{}", toml::to_string(&Config::enrolled(values))?, self.text);
         let config = Config::parse(&text).map_err(anyhow::Error::msg).with_context(|| {
             format!("settings {}, after three lines from the enrolment", self.path.display())

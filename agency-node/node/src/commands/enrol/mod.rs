@@ -12,7 +12,7 @@ use tributary_process::println_hint;
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_transport::{
     CertificateRequest, ClientOptions, Enrolment, EnrolmentToken, Invitation, Member,
-    OwnCertificate, Proxy, enrol_with, enrol_with_request,
+    OwnCertificate, Proxy, enrol_with_own_certificate, enrol_with_request,
 };
 
 use crate::commands::enrol::given_settings::GivenSettings;
@@ -131,9 +131,9 @@ impl Enrol {
             }),
             _ => None,
         };
-        let (way, to) = (self.proxy.as_deref(), &self.aggregator);
+        let (proxy, to) = (self.proxy.as_deref(), &self.aggregator);
         let request = pending::request(&dir, token)?;
-        let enrolment = with_token((to, way), token, own.as_ref(), &identity, request).await?;
+        let enrolment = redeem_token((to, proxy), token, own.as_ref(), &identity, request).await?;
         let pinned = VerifyingKey(enrolment.aggregator_signing_key);
         let (agency, key) = (enrolment.member.to_string(), pinned.to_string());
         let defaults: Config = Config::enrolled([&self.aggregator, &agency, &key]).try_into()?;
@@ -145,16 +145,20 @@ impl Enrol {
             aggregator: config.aggregator.clone(),
             aggregator_key: pinned.fingerprint(),
             signing_key: identity.verifying_key().fingerprint(),
-            by: audit::operator(),
+            by: audit::describe_account(),
         };
-        context::note(&storage, &event).await?;
+        context::record_event(&storage, &event).await?;
         storage.close().await;
         // The configuration last: its presence is what makes the directory complete.
         if let Some(given) = &given {
             given.save(&dir, &config.aggregator, &config.agency, &config.aggregator_key)?;
         } else {
             let text = toml::to_string(&config)?;
-            tributary_files::save(&dir.config_file(), text.as_bytes(), config.names_password())?;
+            tributary_files::save(
+                &dir.config_file(),
+                text.as_bytes(),
+                config.has_proxy_password(),
+            )?;
         }
         pending::remove(&dir)?;
         println!("enrolled as {}", config.agency);
@@ -172,9 +176,9 @@ async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> any
     if !dir.path().join("node.db").exists() {
         return Ok(());
     }
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     let lines = storage.audit_lines_with(&["\"enrolled\""]).await?;
-    let entries = storage.book().await?;
+    let entries = storage.ledger_entries().await?;
     storage.close().await;
     let enrolled = |line: &String| {
         let entry: Entry = serde_json::from_str(line).ok()?;
@@ -195,7 +199,7 @@ async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> any
 
 /// Presents the token to the aggregator, through the configured proxy, with a certificate request or the agency's own
 /// certificate.
-pub(super) async fn with_token(
+pub(super) async fn redeem_token(
     (aggregator, proxy): (&str, Option<&str>),
     token: &EnrolmentToken,
     own: Option<&OwnTls>,
@@ -217,7 +221,7 @@ pub(super) async fn with_token(
                 chain_pem: tributary_files::read_text(&own.certificate)?,
                 key_pem: tributary_files::read_secret(&own.key)?,
             };
-            enrol_with(aggregator, token, own, key, version, &options).await?
+            enrol_with_own_certificate(aggregator, token, own, key, version, &options).await?
         }
     };
     Ok(enrolment)
@@ -226,12 +230,12 @@ pub(super) async fn with_token(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::book::{Book, BudgetLimit};
+    use crate::budget_ledger::{BudgetLedger, BudgetLimit};
     use crate::state::storage::DatasetRow;
 
     #[tokio::test]
     async fn a_copy_enrols_under_no_other_name() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let event = Event::Enrolled {
             agency: "nih".into(),
@@ -240,11 +244,11 @@ mod tests {
             signing_key: String::new(),
             by: String::new(),
         };
-        context::note(&storage, &event).await.unwrap();
+        context::record_event(&storage, &event).await.unwrap();
         let check = |agency, formerly| check_owner(&dir, agency, formerly);
         check("va", None).await.unwrap();
         let limit = BudgetLimit::new(8.0, 1e-5).unwrap();
-        let mut book = Book::replay(&[]).unwrap();
+        let mut book = BudgetLedger::replay(&[]).unwrap();
         let at = "2026-01-01T00:00:00Z";
         let entry = book.register("d", limit, at, &dir.identity().unwrap()).unwrap();
         let row = DatasetRow {

@@ -54,7 +54,7 @@ pub(super) fn request(dir: &DataDir, token: &EnrolmentToken) -> anyhow::Result<C
 
 /// Removes the file once the directory is enrolled.
 pub(crate) fn remove(dir: &DataDir) -> anyhow::Result<()> {
-    tributary_files::if_there(std::fs::remove_file(path(dir)))?;
+    tributary_files::if_exists(std::fs::remove_file(path(dir)))?;
     Ok(())
 }
 

@@ -3,21 +3,21 @@
 //! The report is only for the data steward. It is computed locally from the registered table and the published sums,
 //! and is neither stored nor sent.
 
-mod kinds;
+mod categories;
 mod report;
 
 use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
-use tributary_engine::{Scored, scores_of_each};
+use tributary_engine::{RecordInfluence, score_records};
 use tributary_job::fairness::{Attribution, Verdict};
 use tributary_job::{Job, ModelState};
 
-use self::kinds::{Column, Kinds};
-use self::report::{Kind, Report, Single};
-use super::{Dir, lineage, model};
+use self::categories::{Column, ColumnCategories};
+use self::report::{CategoryEffect, RecordEffect, Report};
+use super::{DataDirArg, lineage, model};
 use crate::commands::support::names::{JobArgument, or_job_name};
 use crate::data_dir::DataDir;
-use crate::datasets::version::Versions;
+use crate::datasets::version::VersionTracker;
 use crate::engine::AgencyModel;
 
 /// See which of this agency's records widen a gap between groups of people.
@@ -31,7 +31,7 @@ pub enum Fairness {
     #[command(mut_arg("job", or_job_name))]
     Records {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         #[command(flatten)]
         job: JobArgument,
         /// Columns to group by, under the names that jobs use. They need not be in the job. Numbers with many distinct
@@ -50,7 +50,7 @@ pub enum Fairness {
 impl Fairness {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let Self::Records { dir, job, by, top, json } = self;
-        let report = records(&dir.open()?, job.as_str(), &by, top).await?;
+        let report = build_report(&dir.open()?, job.as_str(), &by, top).await?;
         match json {
             true => println!("{}", serde_json::to_string_pretty(&report)?),
             false => print!("{report}"),
@@ -59,45 +59,47 @@ impl Fairness {
     }
 }
 
-async fn records(dir: &DataDir, job: &str, by: &[String], top: usize) -> anyhow::Result<Report> {
-    let storage = dir.storage_as_it_is().await?;
+async fn build_report(
+    dir: &DataDir,
+    job: &str,
+    by: &[String],
+    top: usize,
+) -> anyhow::Result<Report> {
+    let storage = dir.storage_unchecked().await?;
     let (row, AgencyModel { job, state, .. }) = model::load(&storage, job).await?;
-    let said = attribution(&job, &state)?;
+    let estimate = attribution(&job, &state)?;
     let spec = job.spec();
     let datasets = storage.datasets().await?;
     let registered = datasets.iter().find(|row| row.name == spec.dataset);
     let registered = registered.with_context(|| {
-        format!(
-            "dataset {}, which the job used, is no longer registered here",
-            spec.dataset
-        )
+        format!("dataset {}, which the job used, is no longer registered here", spec.dataset)
     })?;
     let table = registered.records().map_err(anyhow::Error::msg)?;
     let (mut columns, mut lines) =
         (by.iter().map(|name| Column::new(name)).collect::<Vec<_>>(), Vec::new());
-    let read = table.load_beside(&spec.data, by, |row| {
+    let read = table.load_with_extra_columns(&spec.data, by, |row| {
         lines.push(row.line());
         columns.iter_mut().enumerate().for_each(|(at, column)| column.push(row, at));
     });
     let (data, _) = read.with_context(|| registered.path.clone())?;
     let agency = dir.config()?.agency;
-    let change = said.agencies.iter().find(|part| part.agency == agency);
+    let change = estimate.agencies.iter().find(|part| part.agency == agency);
     let change = change.and_then(|part| part.change);
-    let scores = scores_of_each(&job, &state, &data).map_err(anyhow::Error::msg)?;
-    let parts = parts((&job, &state), &scores, change.is_some())?;
-    let kinds: Vec<Kinds> = columns.into_iter().map(Column::finish).collect();
-    let then = lineage::version_behind(&storage, &row.job).await?;
-    let now = Versions::of(registered, &storage.salt().await?).now();
+    let scores = score_records(&job, &state, &data).map_err(anyhow::Error::msg)?;
+    let parts = record_effects((&job, &state), &scores, change.is_some())?;
+    let kinds: Vec<ColumnCategories> = columns.into_iter().map(Column::finish).collect();
+    let then = lineage::last_dataset_version(&storage, &row.job).await?;
+    let now = VersionTracker::for_dataset(registered, &storage.salt().await?).current();
     Ok(Report {
         job: row.job,
         name: spec.name.clone(),
         change,
         records: scores.len() as u64,
         has_changed: then.is_some_and(|then| now != Ok(then)),
-        kinds: Kind::all(&kinds, &parts),
-        singles: Single::first(top, &kinds, &parts, &lines),
+        kinds: CategoryEffect::aggregate(&kinds, &parts),
+        singles: RecordEffect::top(top, &kinds, &parts, &lines),
         columns: by.to_vec(),
-        gap: said.into(),
+        gap: estimate.into(),
     })
 }
 
@@ -107,15 +109,15 @@ async fn records(dir: &DataDir, job: &str, by: &[String], top: usize) -> anyhow:
 /// Explains why this node's state has no attribution.
 fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
     let (name, plan) = (&job.spec().name, job.plan());
-    let asked = job.spec().fairness.as_ref();
-    let asked = asked.with_context(|| format!("job {name} compares no groups of people"))?;
+    let fairness = job.spec().fairness.as_ref();
+    let fairness = fairness.with_context(|| format!("job {name} compares no groups of people"))?;
     ensure!(
-        asked.attribution,
+        fairness.attribution,
         "job {name} compares groups of people but does not attribute gaps to agencies: `attribution` is not set in \
          its section [fairness]"
     );
-    if let Some(said) = job.attribution(state) {
-        return Ok(said);
+    if let Some(estimate) = job.attribution(state) {
+        return Ok(estimate);
     }
     match job.fairness(state).map(|checked| checked.verdict) {
         Some(Verdict::Pass) => {
@@ -139,22 +141,22 @@ fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
 
 /// Returns each record's index with its share of the agency's effect on the gap. `is_included` states whether the
 /// attribution includes this agency's records.
-fn parts(
+fn record_effects(
     (job, state): (&Job, &ModelState),
-    scores: &[Scored],
-    is_there: bool,
+    scores: &[RecordInfluence],
+    is_included: bool,
 ) -> anyhow::Result<Vec<(u32, f64)>> {
     let mean = job.mean_score(state).context("no agency's records stand out from the noise")?;
     let (mean, mut all) = mean;
     let planned = job.plan().releases().find(|planned| planned.operation.is_by_agency());
     let rate = planned.map_or(1.0, |planned| planned.sampling_rate());
     let own = rate * scores.iter().map(|scored| scored.share).sum::<f64>();
-    if !is_there {
+    if !is_included {
         all += own;
     }
     let left = 1.0 - own / all;
     ensure!(left > 0.0, "there are no records of other agencies to compare with");
-    let part = |scored: &Scored| (scored.row, scored.share * (scored.score - mean) / left);
+    let part = |scored: &RecordInfluence| (scored.row, scored.share * (scored.score - mean) / left);
     Ok(scores.iter().map(part).collect())
 }
 

@@ -6,12 +6,12 @@ use std::fmt::{self, Display, Formatter};
 use serde::Serialize;
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::Attribution;
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
-use super::kinds::{Kinds, shown};
+use super::categories::{ColumnCategories, display_text};
 
 /// Maximum number of categories in the text output. JSON has all of them.
-const SHOWN: usize = 30;
+const MAX_SHOWN_CATEGORIES: usize = 30;
 
 /// The report. Each change is how the gap would change without the records, so a negative value means that they widen
 /// it.
@@ -30,9 +30,9 @@ pub(super) struct Report {
     /// The columns by which records are grouped.
     pub(super) columns: Vec<String>,
     /// The categories, starting with the one whose removal would shrink the gap most.
-    pub(super) kinds: Vec<Kind>,
+    pub(super) kinds: Vec<CategoryEffect>,
     /// Single records, in the same order.
-    pub(super) singles: Vec<Single>,
+    pub(super) singles: Vec<RecordEffect>,
 }
 
 /// The groups between which the gap exists.
@@ -49,7 +49,7 @@ pub(super) struct Gap {
 
 /// The effect of one category of records.
 #[derive(Debug, Serialize)]
-pub(super) struct Kind {
+pub(super) struct CategoryEffect {
     /// The name and value of each column.
     pub(super) is: Vec<String>,
     pub(super) records: u64,
@@ -60,7 +60,7 @@ pub(super) struct Kind {
 
 /// One record.
 #[derive(Debug, Serialize)]
-pub(super) struct Single {
+pub(super) struct RecordEffect {
     /// The record's line in the table.
     pub(super) line: u64,
     pub(super) is: Vec<String>,
@@ -68,25 +68,30 @@ pub(super) struct Single {
 }
 
 impl From<Attribution> for Gap {
-    fn from(said: Attribution) -> Self {
-        let Attribution { by, groups, label, is_ranked_only, .. } = said;
-        Self { by: shown(&by), groups: groups.map(|group| shown(&group)), label, is_ranked_only }
+    fn from(attribution: Attribution) -> Self {
+        let Attribution { by, groups, label, is_ranked_only, .. } = attribution;
+        Self {
+            by: display_text(&by),
+            groups: groups.map(|group| display_text(&group)),
+            label,
+            is_ranked_only,
+        }
     }
 }
 
-impl Kind {
+impl CategoryEffect {
     /// Sums the records' effects by category.
-    pub(super) fn all(columns: &[Kinds], parts: &[(u32, f64)]) -> Vec<Self> {
+    pub(super) fn aggregate(columns: &[ColumnCategories], parts: &[(u32, f64)]) -> Vec<Self> {
         let mut found: BTreeMap<Vec<u32>, (u64, f64)> = BTreeMap::new();
         for (record, part) in parts {
-            let kind = columns.iter().map(|column| column.of(*record)).collect();
+            let kind = columns.iter().map(|column| column.category(*record)).collect();
             let (records, change) = found.entry(kind).or_default();
             *records += 1;
             *change += part;
         }
         let moved: f64 = found.values().map(|(_, change)| change.abs()).sum();
         let kind = |(kind, (records, change)): (Vec<u32>, (u64, f64))| Self {
-            is: columns.iter().zip(kind).map(|(column, kind)| column.words(kind)).collect(),
+            is: columns.iter().zip(kind).map(|(column, kind)| column.label(kind)).collect(),
             records,
             change,
             share: if moved > 0.0 { change / moved } else { 0.0 },
@@ -97,11 +102,11 @@ impl Kind {
     }
 }
 
-impl Single {
+impl RecordEffect {
     /// Returns the `count` records that widen the gap most. `lines` gives each record's line number.
-    pub(super) fn first(
+    pub(super) fn top(
         count: usize,
-        columns: &[Kinds],
+        columns: &[ColumnCategories],
         parts: &[(u32, f64)],
         lines: &[u64],
     ) -> Vec<Self> {
@@ -110,7 +115,7 @@ impl Single {
         parts.sort_by(|one, other| one.1.total_cmp(&other.1));
         let single = |(record, change): &(u32, f64)| Self {
             line: lines.get(*record as usize).copied().unwrap_or_default(),
-            is: columns.iter().map(|column| column.words(column.of(*record))).collect(),
+            is: columns.iter().map(|column| column.label(column.category(*record))).collect(),
             change: *change,
         };
         parts.into_iter().take(count).map(single).collect()
@@ -134,7 +139,7 @@ impl Display for Report {
             f,
             "{name}: by {by}, the average prediction is higher for {high} than for {low}{among}"
         )?;
-        let records = thousands(self.records);
+        let records = format_thousands(self.records);
         match self.change {
             Some(_) if *is_ranked_only => writeln!(
                 f,
@@ -160,19 +165,23 @@ impl Display for Report {
             "share",
             "records"
         )?;
-        for Kind { is, records, change, share } in self.kinds.iter().take(SHOWN) {
+        for CategoryEffect { is, records, change, share } in
+            self.kinds.iter().take(MAX_SHOWN_CATEGORIES)
+        {
             let change = if *is_ranked_only { String::new() } else { format!("{change:+.4}") };
-            let (share, records) = (100.0 * share, thousands(*records));
+            let (share, records) = (100.0 * share, format_thousands(*records));
             writeln!(f, "  {change:>9} {share:>+5.0} % {records:>12}  {}", is.join(", "))?;
         }
-        if let Some(more) = self.kinds.len().checked_sub(SHOWN).filter(|more| *more > 0) {
+        if let Some(more) =
+            self.kinds.len().checked_sub(MAX_SHOWN_CATEGORIES).filter(|more| *more > 0)
+        {
             writeln!(f, "  and {more} more kinds; --json lists them all")?;
         }
         if !self.singles.is_empty() {
             writeln!(f, "\nsingle records, by line of the table")?;
         }
-        for Single { line, is, .. } in &self.singles {
-            writeln!(f, "  {:>12}  {}", thousands(*line), is.join(", "))?;
+        for RecordEffect { line, is, .. } in &self.singles {
+            writeln!(f, "  {:>12}  {}", format_thousands(*line), is.join(", "))?;
         }
         Ok(())
     }

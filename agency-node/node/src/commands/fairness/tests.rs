@@ -1,19 +1,20 @@
 //! What a steward sees of its records, and why there may be nothing to see.
 
 use super::*;
-use crate::engine::Record;
+use crate::engine::StateChange;
 use crate::fixtures::groups::{Table, federation, job, states};
-use crate::fixtures::{Federation, JOB, enrolled};
+use crate::fixtures::{Federation, JOB, enrolled_data_dir};
 use crate::state::storage::{DatasetRow, Durable as _, Storage};
 
 /// Stores a job with its latest certified state and returns its hash.
 async fn keep(storage: &Storage, job: &Job, state: &ModelState) -> String {
     let (hash, manifest) = (job.hash().to_string(), job.text().to_owned());
-    let accepted = Record::Accepted { entry: None, job: hash.clone(), manifest };
+    let accepted = StateChange::Accepted { entry: None, job: hash.clone(), manifest };
     let (state, certificate) = (state.encode(), vec![1]);
-    let certified = Record::State { job: hash.clone(), state, certificate, client_state: None };
+    let certified =
+        StateChange::State { job: hash.clone(), state, certificate, client_state: None };
     let (job, outcome) = (hash.clone(), "completed".to_owned());
-    let ended = Record::Ended { entry: None, job, outcome, keeps: false };
+    let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };
     for record in [accepted, certified, ended] {
         storage.persist(&record).await.unwrap();
     }
@@ -22,7 +23,7 @@ async fn keep(storage: &Storage, job: &Job, state: &ModelState) -> String {
 
 /// A node of the first agency, with its table.
 async fn node(table: Table) -> (tempfile::TempDir, DataDir, Storage) {
-    let (root, dir) = enrolled();
+    let (root, dir) = enrolled_data_dir();
     let path = root.path().join("t.csv");
     std::fs::write(&path, table.text()).unwrap();
     let row = DatasetRow {
@@ -47,7 +48,7 @@ async fn kinds_of_records_add_up_to_what_the_federation_sees() {
     let tables = [Table::Apart, Table::Apart, Table::Turned, Table::Apart, Table::Apart];
     let federation = federation(&job("attribution = true\n"), tables);
     let hash = keep(&storage, &federation.job, states(&federation).last().unwrap()).await;
-    let report = records(&dir, &hash, &columns(&["sex", "y"]), 3).await.unwrap();
+    let report = build_report(&dir, &hash, &columns(&["sex", "y"]), 3).await.unwrap();
     let (sum, said) = (report.kinds.iter().map(|kind| kind.change).sum::<f64>(), report.change);
     let said = said.unwrap().value;
     assert!(said < 0.0 && (sum / said - 1.0).abs() < 0.01, "{sum} {said}");
@@ -71,7 +72,7 @@ async fn kinds_of_records_add_up_to_what_the_federation_sees() {
 }
 
 async fn records_by(dir: &DataDir, job: &str, column: &str) -> anyhow::Result<Report> {
-    records(dir, job, &columns(&[column]), 0).await
+    build_report(dir, job, &columns(&[column]), 0).await
 }
 
 #[tokio::test]

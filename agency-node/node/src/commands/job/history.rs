@@ -16,16 +16,16 @@ use crate::engine::StoredCheckpoint;
 
 /// Lists the stored checkpoints, or checks a job's evidence.
 pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyhow::Result<()> {
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     if let Some(folder) = evidence {
         let manifest = read_text(&folder.join("manifest.json"))?;
-        let job = JobHash::of(manifest.trim_end().as_bytes()).to_string();
+        let job = JobHash::from_canonical(manifest.trim_end().as_bytes()).to_string();
         let key = VerifyingKey::from_hex(&dir.config()?.aggregator_key)?;
-        let kept = storage.checkpoints(&job).await?;
-        let entries = check(&folder.join("rounds.jsonl"), &key, &job, &kept)?;
+        let stored = storage.checkpoints(&job).await?;
+        let entries = check_job_log(&folder.join("rounds.jsonl"), &key, &job, &stored)?;
         println!(
             "the job log of {entries} entries is signed by the pinned key and matches all {} checkpoints kept here",
-            kept.len()
+            stored.len()
         );
         return Ok(());
     }
@@ -35,9 +35,9 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
     }
     for job in jobs {
         println!("job {job}");
-        for kept in storage.checkpoints(&job).await? {
-            println!("  {:>6} entries, head {}", kept.length, hex::encode(kept.head));
-            if let Some(conflict) = &kept.conflict {
+        for stored in storage.checkpoints(&job).await? {
+            println!("  {:>6} entries, head {}", stored.length, hex::encode(stored.head));
+            if let Some(conflict) = &stored.conflict {
                 println!("         CONTRADICTS an earlier one: {conflict}");
             }
         }
@@ -46,36 +46,36 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
 }
 
 /// Checks a job log against the stored checkpoints, and returns its number of entries.
-fn check(
+fn check_job_log(
     record: &Path,
     key: &VerifyingKey,
     job: &str,
-    kept: &[StoredCheckpoint],
+    stored: &[StoredCheckpoint],
 ) -> anyhow::Result<u64> {
     ensure!(
-        !kept.is_empty(),
+        !stored.is_empty(),
         "no checkpoint of job {job} was kept here: this node was not in it, or saw no certified round"
     );
     let file = File::open(record).with_context(|| format!("reading {}", record.display()))?;
     let mut hashes = Vec::new();
     verify_lines(BufReader::new(file), &key.0, |entry| hashes.push(entry.hash.clone()))
         .with_context(|| format!("{}", record.display()))?;
-    for kept in kept {
-        let at = usize::try_from(kept.length).ok().and_then(|length| length.checked_sub(1));
+    for stored in stored {
+        let at = usize::try_from(stored.length).ok().and_then(|length| length.checked_sub(1));
         let found = at.and_then(|at| hashes.get(at));
-        let signed = hex::encode(kept.head);
+        let signed = hex::encode(stored.head);
         match found {
             Some(hash) if *hash == signed => {}
             Some(hash) => bail!(
                 "the job log was rewritten: the aggregator signed that entry {} is {signed}, in {} it is {hash}. \
                  Keep both: together they prove it",
-                kept.length - 1,
+                stored.length - 1,
                 record.display()
             ),
             None => bail!(
                 "the job log was truncated: the aggregator signed {} entries ending in {signed}, {} has {}. Ask for \
                  the whole job log; if there is none, keep both",
-                kept.length,
+                stored.length,
                 record.display(),
                 hashes.len()
             ),
@@ -108,7 +108,7 @@ mod tests {
         let identity = Identity::from_seed(&[9; 32]).unwrap();
         let key = identity.verifying_key();
         let entries = record(dir.path(), &identity, 6, "a");
-        let kept: Vec<StoredCheckpoint> = [2, 5]
+        let stored: Vec<StoredCheckpoint> = [2, 5]
             .map(|at: usize| StoredCheckpoint {
                 length: at as u64 + 1,
                 head: hex::decode(&entries[at].hash).unwrap().try_into().unwrap(),
@@ -116,15 +116,15 @@ mod tests {
                 conflict: None,
             })
             .to_vec();
-        assert_eq!(check(&path, &key, "j", &kept).unwrap(), 6);
+        assert_eq!(check_job_log(&path, &key, "j", &stored).unwrap(), 6);
         record(dir.path(), &identity, 5, "a");
-        let cut = check(&path, &key, "j", &kept).unwrap_err().to_string();
+        let cut = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
         assert!(cut.contains("truncated") && cut.contains("6 entries"), "{cut}");
         record(dir.path(), &identity, 8, "b");
-        let other = check(&path, &key, "j", &kept).unwrap_err().to_string();
+        let other = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
         assert!(other.contains("rewritten") && other.contains("entry 2"), "{other}");
         let foreign = Identity::from_seed(&[8; 32]).unwrap().verifying_key();
-        assert!(check(&path, &foreign, "j", &kept).is_err());
-        assert!(check(&path, &key, "j", &[]).is_err());
+        assert!(check_job_log(&path, &foreign, "j", &stored).is_err());
+        assert!(check_job_log(&path, &key, "j", &[]).is_err());
     }
 }

@@ -5,29 +5,29 @@ pub(crate) mod history;
 use anyhow::ensure;
 use clap::Subcommand;
 
-use super::Dir;
-use crate::book::Book;
+use super::DataDirArg;
+use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
-use crate::engine::{Record, StoredJob};
+use crate::engine::{StateChange, StoredJob};
 use crate::session::timestamp;
 use crate::state::storage::Durable as _;
 
 /// Minimum length of a hash prefix that identifies a job.
-const SHORTEST: usize = 8;
+const MIN_HASH_PREFIX: usize = 8;
 
 /// Inspect the jobs in progress, or end one at this node.
 #[derive(Debug, Subcommand)]
 pub enum Job {
     /// Show the jobs in progress: what each is for, and what it has charged.
-    Show(Dir),
+    Show(DataDirArg),
     /// Permanently end a job in progress at this agency. The daemon must be stopped.
     ///
     /// The job's charges stand, its reservation is released and its keys are erased. This node never accepts the job
     /// again. The other agencies may continue without it.
     Abandon {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The job's name or hash prefix, as printed by `job show`. Required if several training jobs are in progress.
         job: Option<String>,
     },
@@ -35,7 +35,7 @@ pub enum Job {
     /// or truncated log contradicts at least one.
     Checkpoints {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Folder with a job's evidence (`manifest.json`, `rounds.jsonl`), as the central team
         /// exports it.
         #[arg(long, value_name = "DIR")]
@@ -67,19 +67,19 @@ async fn show(dir: &DataDir) -> anyhow::Result<()> {
         println!("no job is in progress");
         return Ok(());
     }
-    let book = Book::replay(&storage.book().await?)?;
-    jobs.iter().for_each(|job| show_job(job, &book));
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    jobs.iter().for_each(|job| show_job(job, &ledger));
     Ok(())
 }
 
-fn show_job(job: &StoredJob, book: &Book) {
+fn show_job(job: &StoredJob, ledger: &BudgetLedger) {
     let hex = hex::encode(job.hash());
-    println!("{}", name(job));
+    println!("{}", describe_job(job));
     println!("  hash {hex}");
-    for (dataset, account) in book.datasets() {
+    for (dataset, account) in ledger.accounts() {
         let Some(open) = account.open.get(&hex) else { continue };
         let uploads = open.attempts.len();
-        match open.left() {
+        match open.remaining_releases() {
             Some(left) => {
                 let left: Vec<_> =
                     left.iter().map(|(kind, n)| format!("{n} of {}", kind.name())).collect();
@@ -94,22 +94,22 @@ fn show_job(job: &StoredJob, book: &Book) {
 }
 
 /// Selects the named job. Without a name it selects all jobs, unless there are several training jobs.
-fn chosen(mut jobs: Vec<StoredJob>, named: Option<&str>) -> anyhow::Result<Vec<StoredJob>> {
-    let line = |job: &StoredJob| format!("\n  {}  {}", hex::encode(job.hash()), name(job));
+fn select_jobs(mut jobs: Vec<StoredJob>, named: Option<&str>) -> anyhow::Result<Vec<StoredJob>> {
+    let line = |job: &StoredJob| format!("\n  {}  {}", hex::encode(job.hash()), describe_job(job));
     let all: String = jobs.iter().map(line).collect();
     let Some(named) = named else {
-        let training = jobs.iter().filter(|job| !job.is_question()).count();
+        let training = jobs.iter().filter(|job| !job.is_query()).count();
         ensure!(training <= 1, "several jobs are in progress; name the one to abandon:{all}");
         return Ok(jobs);
     };
     jobs.retain(|job| {
         let manifest = tributary_job::Manifest::from_canonical(&job.manifest);
         manifest.is_ok_and(|manifest| manifest.spec.name == named)
-            || (named.len() >= SHORTEST && hex::encode(job.hash()).starts_with(named))
+            || (named.len() >= MIN_HASH_PREFIX && hex::encode(job.hash()).starts_with(named))
     });
     ensure!(
         jobs.len() == 1,
-        "{named:?} names {} of the jobs in progress, and nothing was abandoned; give at least {SHORTEST} digits of a \
+        "{named:?} names {} of the jobs in progress, and nothing was abandoned; give at least {MIN_HASH_PREFIX} digits of a \
          hash{all}",
         jobs.len()
     );
@@ -118,26 +118,28 @@ fn chosen(mut jobs: Vec<StoredJob>, named: Option<&str>) -> anyhow::Result<Vec<S
 
 async fn abandon(dir: &DataDir, named: Option<&str>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let jobs = chosen(storage.open_jobs().await?, named)?;
+    let jobs = select_jobs(storage.open_jobs().await?, named)?;
     if jobs.is_empty() {
         println!("no job is in progress; nothing to abandon");
     }
-    let mut book = Book::replay(&storage.book().await?)?;
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     for job in jobs {
         let hex = hex::encode(job.hash());
-        let entry = book.close(&hex, &timestamp(), &dir.identity()?)?;
+        let entry = ledger.close(&hex, &timestamp(), &dir.identity()?)?;
         let outcome = "abandoned by the agency's operator".to_owned();
-        let event = context::done("job abandon", format!("job {hex} has ended at this node"));
-        let ended = Record::Ended { entry, job: hex, outcome, keeps: job.keeps() };
+        let event =
+            context::command_event("job abandon", format!("job {hex} has ended at this node"));
+        let ended =
+            StateChange::Ended { entry, job: hex, outcome, keeps_tensors: job.keeps_tensors() };
         storage.persist(&ended).await?;
-        context::note(&storage, &event).await?;
-        println!("{} has ended at this node; its charges remain", name(&job));
+        context::record_event(&storage, &event).await?;
+        println!("{} has ended at this node; its charges remain", describe_job(&job));
     }
     Ok(())
 }
 
 /// Describes a job, as far as its stored manifest is readable.
-fn name(job: &StoredJob) -> String {
+fn describe_job(job: &StoredJob) -> String {
     match tributary_job::Manifest::from_canonical(&job.manifest) {
         Ok(manifest) => format!("job {}: {}", manifest.spec.name, manifest.spec.purpose()),
         Err(error) => format!("a job whose manifest this software does not read ({error})"),
@@ -147,19 +149,19 @@ fn name(job: &StoredJob) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::book::BudgetLimit;
+    use crate::budget_ledger::BudgetLimit;
     use crate::fixtures::{Federation, JOB};
     use tributary_job::Operation;
 
     #[tokio::test]
     async fn an_abandoned_job_is_closed_in_the_book_and_never_opened_again() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
         let at = "2026-01-01T00:00:00Z";
-        let mut book = Book::replay(&[]).unwrap();
+        let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let limit = BudgetLimit::new(8.0, 1e-6).unwrap();
-        let registered = book.register("d", limit, at, &identity).unwrap();
-        storage.append_book(&registered).await.unwrap();
+        let registered = ledger.register("d", limit, at, &identity).unwrap();
+        storage.append_ledger_entry(&registered).await.unwrap();
         // A manifest from another version: abandoning must not need to understand it.
         let stored = StoredJob {
             manifest: "{}".into(),
@@ -172,8 +174,8 @@ mod tests {
         };
         let hex = hex::encode(stored.hash());
         let cost = crate::fixtures::cost(&[(Operation::Training, 10.0, 2)]);
-        let entry = book.reserve("d", &hex, &cost, at, &identity).unwrap();
-        let accepted = Record::Accepted { entry, job: hex.clone(), manifest: stored.manifest };
+        let entry = ledger.reserve("d", &hex, &cost, at, &identity).unwrap();
+        let accepted = StateChange::Accepted { entry, job: hex.clone(), manifest: stored.manifest };
         storage.persist(&accepted).await.unwrap();
         storage.close().await;
         show(&dir).await.unwrap();
@@ -181,28 +183,28 @@ mod tests {
         abandon(&dir, None).await.unwrap();
         let storage = dir.storage().await.unwrap();
         assert!(storage.open_jobs().await.unwrap().is_empty());
-        let book = Book::replay(&storage.book().await.unwrap()).unwrap();
-        assert!(book.is_closed(&hex));
-        assert_eq!(book.status("d").unwrap().committed, 0.0);
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
+        assert!(ledger.is_closed(&hex));
+        assert_eq!(ledger.status("d").unwrap().committed, 0.0);
     }
 
     #[tokio::test]
     async fn of_several_jobs_the_one_that_is_named_is_abandoned() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let (mut federation, mut hashes) = (Federation::new(JOB), Vec::new());
         for (name, nonce) in [("toy", "00"), ("toy", "01"), ("other", "02")] {
             federation.change(|m| (m.spec.name, m.nonce) = (name.into(), nonce.into()));
             let (job, manifest) = (federation.job.hash().to_string(), federation.job.text().into());
             hashes.push(job.clone());
-            storage.persist(&Record::Accepted { entry: None, job, manifest }).await.unwrap();
+            storage.persist(&StateChange::Accepted { entry: None, job, manifest }).await.unwrap();
         }
         for unclear in [None, Some("toy"), Some("none"), Some("")] {
             let error = abandon(&dir, unclear).await.unwrap_err().to_string();
             assert!(hashes.iter().all(|hash| error.contains(hash)), "{error}");
         }
         abandon(&dir, Some("other")).await.unwrap();
-        abandon(&dir, Some(&hashes[0][..SHORTEST])).await.unwrap();
+        abandon(&dir, Some(&hashes[0][..MIN_HASH_PREFIX])).await.unwrap();
         let open = storage.open_jobs().await.unwrap();
         assert_eq!(
             open.iter().map(|job| hex::encode(job.hash())).collect::<Vec<_>>(),
@@ -212,9 +214,9 @@ mod tests {
 
     #[tokio::test]
     async fn nothing_is_abandoned_under_a_running_daemon() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let _daemon = dir.lock("serve").unwrap();
-        let job = Job::Abandon { dir: Dir { data_dir: dir.path().to_owned() }, job: None };
+        let job = Job::Abandon { dir: DataDirArg { data_dir: dir.path().to_owned() }, job: None };
         let error = job.run().await.unwrap_err().to_string();
         assert!(error.contains("agency-node serve"), "{error}");
     }

@@ -9,18 +9,18 @@ use std::fmt;
 use anyhow::Context;
 use serde::Serialize;
 
-use self::record::{Part, RecordedJob};
-use super::Dir;
+use self::record::{JobPeriod, RecordedJob};
+use super::DataDirArg;
 use crate::commands::support::names::JobArgument;
 use crate::data_dir::DataDir;
-use crate::datasets::version::Versions;
+use crate::datasets::version::VersionTracker;
 use crate::state::storage::{DatasetRow, Storage, WithdrawnRow};
 
 /// Show which dataset, file, mapping, card and approval were behind a job here, and how many rounds were charged.
 #[derive(Debug, clap::Args)]
 pub struct Lineage {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     #[command(flatten)]
     job: JobArgument,
     /// Print JSON.
@@ -34,14 +34,14 @@ struct Report {
     #[serde(flatten)]
     job: RecordedJob,
     /// The dataset as it is registered now.
-    registered: Option<Registered>,
+    registered: Option<Registration>,
     /// Since when the dataset is withdrawn, RFC 3339.
     withdrawn: Option<String>,
 }
 
 /// A registered dataset.
 #[derive(Debug, Serialize)]
-struct Registered {
+struct Registration {
     path: String,
     /// Description of the file format.
     format: String,
@@ -65,25 +65,28 @@ impl Lineage {
 }
 
 /// Returns the dataset version that a job last used, or `None` if the audit log does not record it.
-pub(super) async fn version_behind(storage: &Storage, job: &str) -> anyhow::Result<Option<String>> {
-    let job = recorded(storage, job).await?;
+pub(super) async fn last_dataset_version(
+    storage: &Storage,
+    job: &str,
+) -> anyhow::Result<Option<String>> {
+    let job = find_recorded_job(storage, job).await?;
     Ok(job.and_then(|mut job| job.parts.pop()).map(|part| part.dataset_version))
 }
 
 /// Finds a job by hash prefix in the audit log lines that name it or a dataset version.
-async fn recorded(storage: &Storage, prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
+async fn find_recorded_job(storage: &Storage, prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
     record::find(
-        &storage.audit_lines_with(&[prefix, crate::state::audit::ABOUT_DATASETS]).await?,
+        &storage.audit_lines_with(&[prefix, crate::state::audit::DATASET_EVENT_MARKER]).await?,
         prefix,
     )
 }
 
 async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     if let Err(error) = storage.check_audit().await {
         eprintln!("warning: {error}");
     }
-    let job = recorded(&storage, prefix).await?;
+    let job = find_recorded_job(&storage, prefix).await?;
     let job = job.with_context(|| {
         format!(
             "no job that begins with {prefix:?} was accepted here; `agency-node study list --all` names those that \
@@ -93,14 +96,14 @@ async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
     let datasets = storage.datasets().await?;
     let row = datasets.iter().find(|row| row.name == job.dataset);
     let salt = storage.salt().await?;
-    let registered = row.map(|row| Registered::of(row, &salt));
+    let registered = row.map(|row| Registration::from_row(row, &salt));
     let withdrawn = storage.withdrawn().await?.get(&job.dataset).map(WithdrawnRow::since);
     Ok(Report { job, registered, withdrawn })
 }
 
-impl Registered {
-    fn of(row: &DatasetRow, salt: &[u8]) -> Self {
-        let version = Versions::of(row, salt).now();
+impl Registration {
+    fn from_row(row: &DatasetRow, salt: &[u8]) -> Self {
+        let version = VersionTracker::for_dataset(row, salt).current();
         Self {
             path: row.path.clone(),
             format: row.records().map_or_else(|problem| problem, |r| r.description()),
@@ -127,12 +130,12 @@ impl fmt::Display for Report {
         for part in parts {
             let to = part.to.as_deref().unwrap_or("now");
             writeln!(f, "from {} to {to}: version {}", part.from, part.dataset_version)?;
-            writeln!(f, "  {}", self.file_behind(part))?;
+            writeln!(f, "  {}", self.describe_changes(part))?;
             writeln!(f, "  {}", part.grounds)?;
-            if let Some(said) = &part.statement {
-                let study = said.study.as_ref().map(|study| format!(", study {study}"));
+            if let Some(statement) = &part.statement {
+                let study = statement.study.as_ref().map(|study| format!(", study {study}"));
                 let (card, study) =
-                    (said.card.as_deref().unwrap_or("none"), study.unwrap_or_default());
+                    (statement.card.as_deref().unwrap_or("none"), study.unwrap_or_default());
                 writeln!(f, "  card {card}{study}")?;
             }
             let (rounds, attempts) = (part.rounds_charged, part.attempts_charged);
@@ -155,7 +158,7 @@ impl fmt::Display for Report {
 
 impl Report {
     /// Describes whether the file and mapping have changed since a period of the job.
-    fn file_behind(&self, part: &Part) -> String {
+    fn describe_changes(&self, part: &JobPeriod) -> String {
         let now = self.registered.as_ref().and_then(|file| file.dataset_version.as_ref());
         match (now, &part.changed) {
             (Some(now), _) if *now == part.dataset_version => {

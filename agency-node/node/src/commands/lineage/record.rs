@@ -23,14 +23,14 @@ pub(super) struct RecordedJob {
     /// The planned epsilon. Absent in mode `none`.
     pub(super) epsilon: Option<f64>,
     /// The job's periods, in chronological order.
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<JobPeriod>,
     /// When and how it ended here.
-    pub(super) ended: Option<Ended>,
+    pub(super) ended: Option<JobEnding>,
 }
 
 /// A period in which a job used the same dataset version, card and approval.
 #[derive(Debug, Serialize)]
-pub(super) struct Part {
+pub(super) struct JobPeriod {
     /// Start time, in RFC 3339 format.
     pub(super) from: String,
     /// End time, in RFC 3339 format. Absent while the period continues.
@@ -50,7 +50,7 @@ pub(super) struct Part {
 
 /// The end of a job.
 #[derive(Debug, Serialize)]
-pub(super) struct Ended {
+pub(super) struct JobEnding {
     pub(super) at: String,
     pub(super) outcome: String,
 }
@@ -70,17 +70,17 @@ pub(super) fn find(lines: &[String], prefix: &str) -> anyhow::Result<Option<Reco
                 found.is_none(),
                 "more than one job begins with {prefix:?}: give more of the hash"
             );
-            found = Some(RecordedJob::of(job));
+            found = Some(RecordedJob::from_event(job));
         }
         if let Some(job) = &mut found {
-            job.take(entry.at, event);
+            job.apply_event(entry.at, event);
         }
     }
     Ok(found)
 }
 
 impl RecordedJob {
-    fn of(job: &event::Job) -> Self {
+    fn from_event(job: &event::Job) -> Self {
         Self {
             job: job.hash.clone(),
             name: job.name.clone(),
@@ -92,17 +92,22 @@ impl RecordedJob {
         }
     }
 
-    fn take(&mut self, at: String, event: Event) {
+    fn apply_event(&mut self, at: String, event: Event) {
         match event {
             Event::JobAccepted { job, grounds, dataset_version, source }
                 if job.hash == self.job =>
             {
-                self.begin(at, grounds, dataset_version, source.as_ref().and_then(read));
+                self.start_period(
+                    at,
+                    grounds,
+                    dataset_version,
+                    source.as_ref().and_then(parse_statement),
+                );
             }
             Event::JobResumed { job, grounds, source: Some(source) } if job == self.job => {
-                if let Some(statement) = read(&source) {
+                if let Some(statement) = parse_statement(&source) {
                     let version = statement.dataset_version.clone();
-                    self.begin(at, grounds, version, Some(statement));
+                    self.start_period(at, grounds, version, Some(statement));
                 }
             }
             Event::Release { job, round, .. } if job == self.job => {
@@ -116,7 +121,7 @@ impl RecordedJob {
                 if let Some(part) = self.parts.last_mut() {
                     part.to = Some(at.clone());
                 }
-                self.ended = Some(Ended { at, outcome });
+                self.ended = Some(JobEnding { at, outcome });
             }
             Event::DatasetChanged { dataset, was, .. }
             | Event::DatasetMapped { dataset, was, .. }
@@ -130,7 +135,7 @@ impl RecordedJob {
     }
 
     /// Starts a new period, unless it repeats the current one after a restart.
-    fn begin(
+    fn start_period(
         &mut self,
         from: String,
         grounds: String,
@@ -143,7 +148,7 @@ impl RecordedJob {
             }
             last.to = Some(from.clone());
         }
-        self.parts.push(Part {
+        self.parts.push(JobPeriod {
             from,
             to: None,
             dataset_version,
@@ -158,6 +163,6 @@ impl RecordedJob {
 }
 
 /// Parses a source statement without verifying it. The enclosing log is signed with the same key.
-fn read(source: &SignedSource) -> Option<SourceStatement> {
+fn parse_statement(source: &SignedSource) -> Option<SourceStatement> {
     serde_json::from_str(&source.statement).ok()
 }

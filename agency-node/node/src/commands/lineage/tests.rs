@@ -3,7 +3,7 @@
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 
 use super::*;
-use crate::fixtures::{enrolled, withdrawn};
+use crate::fixtures::{enrolled_data_dir, withdrawn};
 use crate::state::audit::{Event, event};
 use crate::state::storage::{Change, Source, Storage};
 
@@ -69,7 +69,7 @@ async fn record(storage: &Storage, from: u32, events: Vec<Event>) {
 
 #[tokio::test]
 async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
-    let (root, dir) = enrolled();
+    let (root, dir) = enrolled_data_dir();
     let path = root.path().join("t.csv");
     std::fs::write(&path, "wert,y\n1,0\n").unwrap();
     let mapping = Some("[columns.x]\nfrom = \"wert\"\n".to_owned());
@@ -82,7 +82,7 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
     };
     let storage = dir.storage().await.unwrap();
     storage.add_dataset(&row, None).await.unwrap();
-    let now = Versions::of(&row, &storage.salt().await.unwrap()).now().unwrap();
+    let now = VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
     let (dataset, was, is) = ("d".to_owned(), "old".to_owned(), now.clone());
     let story = vec![
         accepted("1f2e0000", "other"),
@@ -129,7 +129,9 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
     let found = report(&dir, HASH).await.unwrap();
     assert_eq!(found.job.parts[1].to.as_deref(), Some("2026-01-01T00:20:00Z"));
     let text = found.to_string();
-    for words in ["withdrawn since 2026", "cannot be read now", "it is unknown whether", "completed"] {
+    for words in
+        ["withdrawn since 2026", "cannot be read now", "it is unknown whether", "completed"]
+    {
         assert!(text.contains(words), "{words} is not in:\n{text}");
     }
     let json = serde_json::to_value(&found).unwrap();
@@ -139,7 +141,7 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
 
 #[tokio::test]
 async fn a_beginning_that_names_no_job_or_two_is_refused() {
-    let (_root, dir) = enrolled();
+    let (_root, dir) = enrolled_data_dir();
     let storage = dir.storage().await.unwrap();
     record(&storage, 0, vec![accepted("1f2e0000", "v"), accepted(HASH, "v")]).await;
     for (prefix, words) in [("1f2e", "more of the hash"), ("77", "was accepted here")] {

@@ -8,28 +8,28 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use tributary_data::Assets;
-use tributary_hub_client::{Client, TOKENIZER, WEIGHTS, cached_file, copy, is_name};
+use tributary_hub_client::{Client, TOKENIZER, WEIGHTS, cached_file, copy, is_model_name};
 use tributary_job::Job;
 use tributary_job::family::pretrained::PublicFile;
 use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::{ModelSpec, TokenizerSpec};
 
-use crate::commands::Dir;
+use crate::commands::DataDirArg;
 use crate::commands::support::context::{self, CommandContext};
 
 /// Maximum size of a tokenizer file. Typical ones have a few MB.
-const MAX_TOKENIZER: u64 = 256 << 20;
+const MAX_TOKENIZER_BYTES: u64 = 256 << 20;
 
 /// A pretrained model as a job names it.
-struct Base<'a> {
+struct BaseModel<'a> {
     name: &'a str,
     revision: Option<&'a str>,
     licence: Option<&'a str>,
     files: Vec<PublicFile>,
 }
 
-impl<'a> Base<'a> {
-    fn of(job: &'a Job) -> Option<Self> {
+impl<'a> BaseModel<'a> {
+    fn from_job(job: &'a Job) -> Option<Self> {
         let (name, revision, licence, mut files) = match &job.spec().model {
             ModelSpec::Encoder(Encoder { base: Some(sha256), origin: Some(origin), .. }) => {
                 let (name, sha256) = (WEIGHTS.to_owned(), sha256.clone());
@@ -48,7 +48,7 @@ impl<'a> Base<'a> {
             job.spec().data.text.as_ref().map(|text| &text.tokenizer)
         {
             let (name, sha256) = (TOKENIZER.to_owned(), sha256.clone());
-            files.push(PublicFile { name, bytes: MAX_TOKENIZER, sha256 });
+            files.push(PublicFile { name, bytes: MAX_TOKENIZER_BYTES, sha256 });
         }
         Some(Self { name, revision: revision.as_deref(), licence: licence.as_deref(), files })
     }
@@ -59,8 +59,8 @@ impl<'a> Base<'a> {
 }
 
 /// Returns a note for the steward if a job's pretrained model is missing.
-pub(crate) fn remark(context: &CommandContext, job: &Job) -> Option<String> {
-    let base = Base::of(job)?;
+pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<String> {
+    let base = BaseModel::from_job(job)?;
     let missing = base.missing(&Assets::new(context.storage.dir().join("assets")));
     if missing.is_empty() {
         return None;
@@ -78,10 +78,10 @@ pub(crate) fn remark(context: &CommandContext, job: &Job) -> Option<String> {
 }
 
 /// Fetches the missing files of a job's pretrained model.
-pub(crate) async fn fetch(dir: &Dir, job: &str, from: Option<&Path>) -> anyhow::Result<()> {
+pub(crate) async fn fetch(dir: &DataDirArg, job: &str, from: Option<&Path>) -> anyhow::Result<()> {
     let context = CommandContext::open(dir).await?;
-    let job = context.read(&context.request(job).await?)?;
-    let Some(base) = Base::of(&job) else {
+    let job = context.parse_job(&context.request(job).await?)?;
+    let Some(base) = BaseModel::from_job(&job) else {
         bail!(
             "{} names no pretrained model; files that a job identifies only by hash must be copied into `assets` by hand",
             job.spec().name
@@ -98,20 +98,25 @@ pub(crate) async fn fetch(dir: &Dir, job: &str, from: Option<&Path>) -> anyhow::
         // Several models have files of these names.
         let name = format!("{}-{}", file.sha256.get(..12).unwrap_or_default(), file.name);
         let (received, to) = (incoming.join(&name), folder.join(&name));
-        tokio::task::block_in_place(|| bring(&base, file, from, &received))?;
+        tokio::task::block_in_place(|| fetch_file(&base, file, from, &received))?;
         std::fs::rename(&received, &to).with_context(|| format!("{}", to.display()))?;
         println!("{}: matches the job", to.display());
     }
     // Fails, as intended, while it holds a download that can be resumed.
     let _ = std::fs::remove_dir(&incoming);
     let outcome = format!("{}: {} files, for job {}", base.name, missing.len(), job.hash());
-    context::note_done(&context.storage, "model fetch", &outcome).await?;
+    context::audit_command(&context.storage, "model fetch", &outcome).await?;
     println!("{} is here", base.name);
     Ok(())
 }
 
 /// Fetches one file from the given folder, the Hugging Face cache or the model hub.
-fn bring(base: &Base<'_>, file: &PublicFile, from: Option<&Path>, to: &Path) -> anyhow::Result<()> {
+fn fetch_file(
+    base: &BaseModel<'_>,
+    file: &PublicFile,
+    from: Option<&Path>,
+    to: &Path,
+) -> anyhow::Result<()> {
     let (bytes, sha256) = (file.bytes, file.sha256.as_str());
     let here: Option<PathBuf> = match from {
         Some(folder) => Some(folder.join(&file.name)),
@@ -127,8 +132,11 @@ fn bring(base: &Base<'_>, file: &PublicFile, from: Option<&Path>, to: &Path) -> 
             Ok(()) => return Ok(()),
         }
     }
-    let Some(revision) = base.revision.filter(|_| is_name(base.name)) else {
-        bail!("{} is not a model on the hub: supply its files yourself, with --from FOLDER", base.name);
+    let Some(revision) = base.revision.filter(|_| is_model_name(base.name)) else {
+        bail!(
+            "{} is not a model on the hub: supply its files yourself, with --from FOLDER",
+            base.name
+        );
     };
     let client = Client::from_env()?;
     let known = Some((bytes, sha256));

@@ -14,9 +14,9 @@ use tributary_job::fairness::Verdict;
 use tributary_job::{Job, Manifest, ModelState};
 use tributary_model_files::hugging_face::write_config;
 
-use super::Dir;
+use super::DataDirArg;
 use crate::commands::support::context;
-use crate::commands::support::context::LEAST_PREFIX;
+use crate::commands::support::context::MIN_HASH_PREFIX;
 use crate::commands::support::names::{JobArgument, or_job_name};
 use crate::data_dir::DataDir;
 use crate::engine::AgencyModel;
@@ -33,7 +33,7 @@ pub enum Model {
     #[command(mut_arg("job", or_job_name))]
     Export {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         #[command(flatten)]
         job: JobArgument,
         /// The file to write.
@@ -47,7 +47,7 @@ pub enum Model {
     /// connection.
     Fetch {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         #[command(flatten)]
         job: JobArgument,
         /// A folder with the model's files, for example on removable media.
@@ -60,7 +60,7 @@ pub enum Model {
     /// been fetched.
     Try {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         #[command(flatten)]
         job: JobArgument,
         #[command(flatten)]
@@ -70,7 +70,7 @@ pub enum Model {
     #[command(mut_arg("job", or_job_name))]
     Forget {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         #[command(flatten)]
         job: JobArgument,
     },
@@ -90,14 +90,14 @@ impl Model {
 }
 
 async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     let (row, model) = load(&storage, job).await?;
     let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
     let (spec, own) = (model.job.spec(), model.job.plan().personal_names());
     let what = if own.is_empty() { "what is shared" } else { "with this agency's own tensors" };
     // Write the audit event before the file, so that every export is recorded.
     let outcome = format!("the model of job {}, {what}", row.job);
-    context::note_done(&storage, "model export", &outcome).await?;
+    context::audit_command(&storage, "model export", &outcome).await?;
     tributary_files::save(out, &bytes, true)
         .with_context(|| format!("writing {}", out.display()))?;
     write_config(out, &spec.model, &spec.data)?;
@@ -113,7 +113,7 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
             own.join(", ")
         );
     }
-    if let Some(words) = about_groups(&model.job, &model.state) {
+    if let Some(words) = fairness_warning(&model.job, &model.state) {
         println!("{words}");
     }
     if row.outcome.is_none() {
@@ -123,7 +123,7 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
 }
 
 /// Returns a warning if the model has not passed its job's fairness gate, or `None` if it passed or there is no gate.
-fn about_groups(job: &Job, state: &ModelState) -> Option<&'static str> {
+fn fairness_warning(job: &Job, state: &ModelState) -> Option<&'static str> {
     job.spec().fairness.as_ref()?;
     match job.fairness(state).map(|checked| checked.verdict) {
         Some(Verdict::Pass) => None,
@@ -138,16 +138,16 @@ fn about_groups(job: &Job, state: &ModelState) -> Option<&'static str> {
 }
 
 async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     let row = find(&storage, job).await?;
     ensure!(
         row.outcome.is_some(),
         "job {} is in progress and needs them; `agency-node job abandon` ends it here",
         row.job
     );
-    let event = context::done("model forget", format!("own tensors of job {}", row.job));
+    let event = context::command_event("model forget", format!("own tensors of job {}", row.job));
     let now = context::now(&storage).await?;
-    storage.record(&now.0, &event, Change::Forget(&row.job)).await?;
+    storage.record(&now.0, &event, Change::DeleteClientState(&row.job)).await?;
     println!("this agency's own tensors of job {} are deleted", row.job);
     Ok(())
 }
@@ -160,27 +160,27 @@ pub(super) async fn load(
     let row = find(storage, wanted).await?;
     let stored = storage.model(&row.job).await?;
     let stored = stored.with_context(|| format!("job {} is no longer stored here", row.job))?;
-    Ok((row, AgencyModel::of(&stored).map_err(anyhow::Error::msg)?))
+    Ok((row, AgencyModel::from_stored(&stored).map_err(anyhow::Error::msg)?))
 }
 
 /// Finds the unique job with this name or hash prefix.
 async fn find(storage: &Storage, wanted: &str) -> anyhow::Result<ModelRow> {
     let mut rows = storage.models().await?;
     // A query has a certified state but no model.
-    let asks = |manifest: Manifest| manifest.spec.is_question();
-    rows.retain(|row| !Manifest::from_canonical(&row.manifest).is_ok_and(asks));
-    let is = |row: &&ModelRow| {
-        let begins = wanted.len() >= LEAST_PREFIX && row.job.starts_with(wanted);
+    let is_query = |manifest: Manifest| manifest.spec.is_query();
+    rows.retain(|row| !Manifest::from_canonical(&row.manifest).is_ok_and(is_query));
+    let matches = |row: &&ModelRow| {
+        let begins = wanted.len() >= MIN_HASH_PREFIX && row.job.starts_with(wanted);
         begins || name(row) == wanted
     };
-    let found: Vec<&ModelRow> = rows.iter().filter(is).collect();
+    let found: Vec<&ModelRow> = rows.iter().filter(matches).collect();
     match found.as_slice() {
         [row] => Ok((*row).clone()),
         [] if rows.is_empty() => bail!("no job has a certified round here yet"),
-        [] => bail!("no model of {wanted} is here; there are{}", listed(&rows)),
+        [] => bail!("no model of {wanted} is here; there are{}", format_list(&rows)),
         several => bail!(
             "several jobs are called {wanted}; give the beginning of a hash{}",
-            listed(several.iter().copied())
+            format_list(several.iter().copied())
         ),
     }
 }
@@ -190,7 +190,7 @@ fn name(row: &ModelRow) -> String {
     manifest.map_or_else(|_| "?".to_owned(), |manifest| manifest.spec.name)
 }
 
-fn listed<'a>(rows: impl IntoIterator<Item = &'a ModelRow>) -> String {
+fn format_list<'a>(rows: impl IntoIterator<Item = &'a ModelRow>) -> String {
     rows.into_iter().map(|row| format!("\n  {} {}", row.job, name(row))).collect()
 }
 
@@ -198,13 +198,13 @@ fn listed<'a>(rows: impl IntoIterator<Item = &'a ModelRow>) -> String {
 mod tests {
     use super::*;
     use clap::Parser as _;
-    use tributary_model_files::export::read_described;
+    use tributary_model_files::export::read_with_description;
 
     use crate::commands::Cli;
-    use crate::engine::{AgencyModel, Record};
+    use crate::engine::{AgencyModel, StateChange};
     use crate::fixtures::certified::{self, certify, federation_of, open};
     use crate::fixtures::groups::{Table, federation, job, states};
-    use crate::fixtures::{Federation, JOB, enrolled, stored_jobs};
+    use crate::fixtures::{Federation, JOB, enrolled_data_dir, stored_jobs};
     use crate::state::storage::Durable as _;
 
     #[test]
@@ -212,14 +212,15 @@ mod tests {
         let says = |table| {
             let federation = federation(&job(""), [table; 5]);
             let states = states(&federation);
-            let of = |state: &ModelState| about_groups(&federation.job, state).unwrap_or_default();
+            let of =
+                |state: &ModelState| fairness_warning(&federation.job, state).unwrap_or_default();
             [of(&states[1]), of(states.last().unwrap())]
         };
         let ([early, alike], [_, apart]) = (says(Table::Alike), says(Table::Apart));
         assert!(early.contains("has not been checked") && alike.is_empty(), "{early} {alike}");
         assert!(apart.contains("did not pass its job's fairness gate"), "{apart}");
         let plain = Federation::new(JOB).job;
-        assert_eq!(about_groups(&plain, &plain.initial_state()), None);
+        assert_eq!(fairness_warning(&plain, &plain.initial_state()), None);
     }
 
     /// The exported file contains all tensors and is readable only by the operator.
@@ -232,11 +233,16 @@ mod tests {
         let mut attempt = open(&mut federation, &facts, None);
         certify(&mut federation, &mut attempt);
         let stored = stored_jobs(&federation.persisted[0]).remove(0);
-        let whole = AgencyModel::of(&stored).unwrap().parameters;
+        let whole = AgencyModel::from_stored(&stored).unwrap().parameters;
         let (entry, outcome) = (None, "stopped".to_owned());
         let job = federation.job.hash().to_string();
-        federation.persisted[0].push(Record::Ended { entry, job, outcome, keeps: true });
-        let (_root, dir) = enrolled();
+        federation.persisted[0].push(StateChange::Ended {
+            entry,
+            job,
+            outcome,
+            keeps_tensors: true,
+        });
+        let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         for record in &federation.persisted[0] {
             storage.persist(record).await.unwrap();
@@ -252,7 +258,7 @@ mod tests {
             Cli::try_parse_from(words).unwrap().run()
         };
         run("export").await.unwrap();
-        let (description, parameters) = read_described(&path).unwrap();
+        let (description, parameters) = read_with_description(&path).unwrap();
         assert_eq!(parameters, whole);
         assert_eq!(description.agency.as_deref(), Some("a"));
         assert_eq!(description.personal, ["layers.0.bias"]);

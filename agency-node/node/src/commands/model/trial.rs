@@ -10,15 +10,15 @@ use anyhow::{Context, ensure};
 use tributary_engine::computed_rows_per_round;
 use tributary_job::spec::DataSpec;
 use tributary_job::{Job, JobSpec};
-use tributary_render::{Section, in_lines};
+use tributary_render::{Section, format_sections};
 use tributary_training::compute::{Device, Precision, has_cuda};
 use tributary_training::remote::{Process, Usage};
 use tributary_training::{Batch, Rows, Trainer, trainers};
 
-use crate::commands::Dir;
+use crate::commands::DataDirArg;
 use crate::commands::support::context::CommandContext;
 use crate::policy::{Policy, resources};
-use crate::trainers::{Trainers, in_words};
+use crate::trainers::{Trainers, describe_runtime};
 
 /// The relative difference from the CPU above which a trial fails: in full precision, in bfloat16, and with a 4-bit base,
 /// which is a slightly different model.
@@ -36,8 +36,8 @@ pub struct Options {
 }
 
 /// The results of a trial with one configuration.
-struct Measured {
-    place: String,
+struct Measurement {
+    runtime: String,
     loading_seconds: f64,
     seconds_per_record: f64,
     usage: Vec<Usage>,
@@ -45,10 +45,10 @@ struct Measured {
     gradient: Vec<f64>,
 }
 
-pub(super) async fn run(dir: &Dir, job: &str, options: &Options) -> anyhow::Result<()> {
+pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyhow::Result<()> {
     let directory = dir.open()?;
     let context = CommandContext::open(dir).await?;
-    let job = context.read(&context.request(job).await?)?;
+    let job = context.parse_job(&context.request(job).await?)?;
     let spec = job.spec();
     ensure!(
         spec.query.is_none() && spec.model.family().forest().is_none(),
@@ -81,7 +81,7 @@ fn report(
     let gpu = measured.usage.iter().filter_map(|usage| usage.gpu_bytes).max();
     let estimate = resources::memory_mib(job, declared, policy) << 20;
     let facts = [
-        ("trainer", measured.place.clone()),
+        ("trainer", measured.runtime.clone()),
         ("loading the model", format!("{:.1} s", measured.loading_seconds)),
         ("peak memory of the trainer", if host > 0 { gib(host) } else { String::new() }),
         ("peak memory of a GPU", gpu.map(gib).unwrap_or_default()),
@@ -92,7 +92,7 @@ fn report(
     let refusal =
         policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));
     let title = format!("Trial of {} on synthetic records", job.spec().name);
-    print!("{}", in_lines(&[Section::new(title).facts(facts).warn(refusal)]));
+    print!("{}", format_sections(&[Section::new(title).facts(facts).warn(refusal)]));
     compare(job, (trainers, policy), &measured.gradient, options)
 }
 
@@ -146,7 +146,7 @@ fn measure(
     trainers: &Trainers,
     policy: &Policy,
     records: usize,
-) -> anyhow::Result<Measured> {
+) -> anyhow::Result<Measurement> {
     let JobSpec { model, data, .. } = job.spec();
     let hint = || format!("`agency-node model fetch {}` downloads the base model", job.hash());
     let assets = trainers.assets_for(model, data).with_context(hint)?;
@@ -154,36 +154,39 @@ fn measure(
     if trainers.machine().uses_transformers((model, data), Some(allowed)) {
         let opened = trainers.open_transformers((model, data), &assets, allowed);
         let (mut trainer, running) = opened.map_err(anyhow::Error::msg)?;
-        let mut measured = time(job, &mut trainer, records, begun)?;
-        measured.place = format!("transformers {}", in_words(&running));
+        let mut measured = time_gradients(job, &mut trainer, records, begun)?;
+        measured.runtime = format!("transformers {}", describe_runtime(&running));
         measured.usage = trainer.parts().map(|part| part.usage()).collect::<Result<_, _>>()?;
         return Ok(measured);
     }
     let process = Arc::new(Process::new(trainers.program.clone()));
-    let made = trainers::make(trainers.kind, (model, data), &trainers.compute(), &assets, || {
-        process.clone()
-    });
+    let made =
+        trainers::make_trainer(trainers.kind, (model, data), &trainers.compute(), &assets, || {
+            process.clone()
+        });
     let mut trainer = made.map_err(anyhow::Error::msg)?;
-    let mut measured = time(job, trainer.as_mut(), records, begun)?;
+    let mut measured = time_gradients(job, trainer.as_mut(), records, begun)?;
     if process.id().is_some() {
-        measured.place =
-            format!("libtorch {}", in_words(&process.running().map_err(anyhow::Error::msg)?));
+        measured.runtime = format!(
+            "libtorch {}",
+            describe_runtime(&process.ensure_running().map_err(anyhow::Error::msg)?)
+        );
     }
     let host_bytes = peak_resident_bytes(process.id().unwrap_or_else(std::process::id));
     measured.usage = vec![Usage { host_bytes: host_bytes.unwrap_or(0), gpu_bytes: None }];
     Ok(measured)
 }
 
-fn time(
+fn time_gradients(
     job: &Job,
     trainer: &mut dyn Trainer,
     records: usize,
     begun: Instant,
-) -> anyhow::Result<Measured> {
+) -> anyhow::Result<Measurement> {
     let loading_seconds = begun.elapsed().as_secs_f64();
     let data = &job.spec().data;
     // Adapters start at zero, where half of their gradient would be zero too.
-    let initial = job.plan().whole().initial_parameters(1);
+    let initial = job.plan().full_layout().initial_parameters(1);
     let parameters: Vec<f32> =
         (0..).zip(initial).map(|(i, v)| v + 0.002 * (spread(i) - 0.5)).collect();
     let mut sum = |rows: std::ops::Range<usize>| {
@@ -200,8 +203,8 @@ fn time(
     );
     let timed = Instant::now();
     sum(1..1 + records)?;
-    Ok(Measured {
-        place: "built in, on the CPU".to_owned(),
+    Ok(Measurement {
+        runtime: "built in, on the CPU".to_owned(),
         loading_seconds,
         seconds_per_record: timed.elapsed().as_secs_f64() / records.max(1) as f64,
         usage: Vec::new(),
@@ -225,7 +228,7 @@ fn made_up_row(data: &DataSpec, row: usize) -> Vec<f32> {
         };
         match is_read {
             _ if text.pair.is_some() && place >= 2 * (width / 2) => tributary_data::PADDING,
-            true => tributary_data::only_read(token),
+            true => tributary_data::input_only_token(token),
             false => token as f32,
         }
     };

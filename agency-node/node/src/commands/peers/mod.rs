@@ -11,7 +11,7 @@ use tributary_transport::roster::RosterFingerprint;
 use tributary_wire::AgencyName;
 
 use self::roster::CheckedRoster;
-use super::{Dir, Listing};
+use super::{DataDirArg, ListingArgs};
 use crate::commands::support::context::CommandContext;
 use crate::commands::support::io::{print_json, read_text};
 use crate::consent::PeerRow;
@@ -26,22 +26,22 @@ const BY_OPERATOR: &str = "operator";
 #[derive(Debug, Subcommand)]
 pub enum Peers {
     /// List the pinned keys.
-    List(Listing),
+    List(ListingArgs),
     /// Show the aggregator's list of agencies and, as the last line, its fingerprint to compare with them. Pins nothing.
-    Roster(Listing),
+    Roster(ListingArgs),
     /// Pin all agencies of that list by its fingerprint, after each of them has confirmed to you that its own node shows it.
     Pin {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The fingerprint that the other agencies have confirmed.
         fingerprint: RosterFingerprint,
     },
     /// Print this agency's name and fingerprint, as one line for the others' `peers import`.
-    Fingerprint(Dir),
+    Fingerprint(DataDirArg),
     /// Pin an agency's signing key by its fingerprint, as that agency itself has given it to you.
     Add {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The agency.
         agency: String,
         /// The fingerprint, or the key in hex.
@@ -51,7 +51,7 @@ pub enum Peers {
     /// them. Lines that begin with # are left out, and so is this agency's own.
     Import {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The file.
         #[arg(value_name = "FILE")]
         file: PathBuf,
@@ -59,7 +59,7 @@ pub enum Peers {
     /// Unpin an agency: before its key is replaced, or where it has left.
     Remove {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The agency.
         agency: String,
     },
@@ -68,10 +68,10 @@ pub enum Peers {
 impl Peers {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::List(Listing { dir, json }) => {
+            Self::List(ListingArgs { dir, json }) => {
                 list(&CommandContext::open(&dir).await?, json).await
             }
-            Self::Roster(Listing { dir, json }) => roster::show(&dir.open()?, json).await,
+            Self::Roster(ListingArgs { dir, json }) => roster::show(&dir.open()?, json).await,
             Self::Pin { dir, fingerprint } => {
                 let context = CommandContext::open(&dir).await?;
                 let roster = CheckedRoster::fetch(&dir.open()?, &context.config).await?;
@@ -151,7 +151,7 @@ async fn pin(
         let row = PeerRow {
             agency: agency.clone(),
             fingerprint: fingerprint.clone(),
-            how: how.to_owned(),
+            origin: how.to_owned(),
             added: context.now.0.clone(),
         };
         context.record(&event("pinned", agency, fingerprint), Change::Pin(&row)).await?;
@@ -165,13 +165,13 @@ async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
     if json {
         let row = |row: &PeerRow| {
             serde_json::json!({ "agency": row.agency, "fingerprint": row.fingerprint,
-                "how": row.how, "added": row.added })
+                "how": row.origin, "added": row.added })
         };
         return print_json(&rows.iter().map(row).collect::<Vec<_>>());
     }
     println!("roster = {:?} in the policy", context.policy.roster.name());
     for row in &rows {
-        println!("{:<20} {}  {} ({})", row.agency, row.fingerprint, row.added, row.how);
+        println!("{:<20} {}  {} ({})", row.agency, row.fingerprint, row.added, row.origin);
     }
     if rows.is_empty() {
         println_hint!(
@@ -192,5 +192,5 @@ async fn remove(context: &CommandContext, agency: &str) -> anyhow::Result<()> {
 
 fn event(what: &str, agency: &str, fingerprint: &str) -> Event {
     let (what, agency, fingerprint) = (what.to_owned(), agency.to_owned(), fingerprint.to_owned());
-    Event::Peer { what, agency, fingerprint, by: audit::operator() }
+    Event::Peer { what, agency, fingerprint, by: audit::describe_account() }
 }

@@ -12,7 +12,7 @@ use tributary_secagg::VerifyingKey;
 use tributary_transport::ClientOptions;
 use tributary_transport::roster::{self, Roster, RosterFingerprint};
 
-use crate::commands::support::context::{CommandContext, done};
+use crate::commands::support::context::{CommandContext, command_event};
 use crate::commands::support::io::print_json;
 use crate::config::Config;
 use crate::data_dir::DataDir;
@@ -48,7 +48,7 @@ pub(crate) struct RosterLine {
 pub(crate) async fn fetch(dir: &DataDir, config: &Config) -> anyhow::Result<Roster> {
     tributary_transport::install_provider();
     let credentials = dir.credentials(config)?;
-    let options = ClientOptions::towards(&config.aggregator, config.proxy.as_deref())?;
+    let options = ClientOptions::for_endpoint(&config.aggregator, config.proxy.as_deref())?;
     let channel = tributary_transport::connect(&config.aggregator, &credentials, &options).await?;
     Ok(roster::fetch(channel).await?)
 }
@@ -165,7 +165,7 @@ impl CheckedRoster {
         let how = format!("roster {actual}");
         super::pin(context, &new, &how).await.context("the roster has changed")?;
         let outcome = format!("the roster {actual} is pinned");
-        context.record(&done("peers pin", &outcome), Change::None).await?;
+        context.record(&command_event("peers pin", &outcome), Change::None).await?;
         println!("{outcome}");
         let pinned = context.consent.peers.keys();
         for agency in pinned.filter(|agency| lines.iter().all(|line| line.agency != **agency)) {
@@ -183,7 +183,7 @@ impl CheckedRoster {
 /// `peers roster`.
 pub(super) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let roster = CheckedRoster::fetch(dir, &dir.config()?).await?;
-    let pinned = dir.storage_as_it_is().await?.consent().await?.peers;
+    let pinned = dir.storage_unchecked().await?.consent().await?.peers;
     if json {
         return print_json(&serde_json::json!({
             "fingerprint": roster.fingerprint().to_string(),
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_roster_without_this_nodes_key_or_with_another_aggregator_has_no_fingerprint() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let check = |change: fn(&mut Roster)| {
             let mut roster = federation(&[("b", 1)], &dir);
             change(&mut roster);
@@ -230,12 +230,12 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_confirmed_roster_is_pinned_and_no_pin_is_replaced() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), crate::policy::EXAMPLE).unwrap();
         let roster = |others: &[(&str, u8)]| {
             CheckedRoster::new(federation(others, &dir), &dir, &dir.config().unwrap()).unwrap()
         };
-        let context = async || CommandContext::quiet(&dir).await.unwrap();
+        let context = async || CommandContext::load_quietly(&dir).await.unwrap();
         let pinned = async || context().await.consent.peers.into_keys().collect::<Vec<_>>();
         let first = roster(&[("b", 1), ("c", 2)]);
         for shown in [roster(&[("b", 1), ("c", 3)]), roster(&[("b", 1), ("c", 2), ("x", 4)])] {

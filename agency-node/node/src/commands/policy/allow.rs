@@ -11,7 +11,7 @@ use toml::de::DeTable;
 use tributary_job::Operation;
 use tributary_wire::DatasetName;
 
-use crate::commands::Dir;
+use crate::commands::DataDirArg;
 use crate::commands::support::context;
 use crate::consent::check_name;
 use crate::policy::Policy;
@@ -21,7 +21,7 @@ use crate::policy::Policy;
 #[command(group = clap::ArgGroup::new("rule").required(true).multiple(true))]
 pub(crate) struct Allow {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     /// Let jobs use this dataset.
     #[arg(long, value_name = "DATASET", group = "rule")]
     dataset: Option<String>,
@@ -58,13 +58,13 @@ impl Allow {
             println!("the policy already allows this");
             return Ok(());
         }
-        let storage = dir.storage_as_it_is().await?;
+        let storage = dir.storage_unchecked().await?;
         let mode = path.metadata()?.permissions().mode() & 0o777;
         tributary_files::replace(&path, document.text.as_bytes(), Some(mode))
             .with_context(|| format!("writing {}", path.display()))?;
         let outcome = document.changes.join("; ");
         println!("{}: {outcome}. The change applies immediately", path.display());
-        context::note_done(&storage, "policy allow", &outcome).await
+        context::audit_command(&storage, "policy allow", &outcome).await
     }
 
     fn apply(&self, document: &mut Document) -> anyhow::Result<()> {
@@ -83,7 +83,7 @@ impl Allow {
 }
 
 fn operation(name: &str) -> Result<Operation, String> {
-    Operation::named(name)
+    Operation::from_name(name)
         .ok_or_else(|| format!("one of {}", Operation::ALL.map(Operation::name).join(", ")))
 }
 

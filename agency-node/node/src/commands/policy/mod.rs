@@ -5,7 +5,7 @@ pub(crate) mod preset;
 
 use clap::Subcommand;
 
-use super::Dir;
+use super::DataDirArg;
 
 /// The policy that decides what may run here.
 #[derive(Debug, Subcommand)]
@@ -13,7 +13,7 @@ pub(crate) enum Policy {
     /// Print a commented policy to start from.
     Example,
     /// Check the policy of a data directory.
-    Check(Dir),
+    Check(DataDirArg),
     /// Add a dataset, an operation or a steward to the policy file. Its comments and all other rules stay.
     Allow(allow::Allow),
 }
@@ -26,7 +26,7 @@ impl Policy {
                 let dir = dir.open()?;
                 let policy = dir.policy(&dir.config()?)?;
                 println!("the policy is valid");
-                policy.remarks().into_iter().for_each(|remark| println!("note: {remark}"));
+                policy.warnings().into_iter().for_each(|remark| println!("note: {remark}"));
             }
             Self::Allow(allow) => allow.run().await?,
         }

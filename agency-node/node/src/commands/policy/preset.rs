@@ -41,7 +41,7 @@ impl Preset {
         let stewards = values.stewards.iter().map(|name| (name.clone(), datasets.clone()));
         let stewards = toml::Value::Table(stewards.collect());
         let allows = |operation: &Operation| match self {
-            Self::Questions => operation.answers(),
+            Self::Questions => operation.is_query(),
             Self::Standard | Self::Strict => !operation.compares_groups(),
             Self::Trial => true,
         };
@@ -107,7 +107,7 @@ mod tests {
         for preset in Preset::value_variants() {
             let policy = Policy::parse(&preset.policy(&values)).unwrap();
             assert!(policy.approval.required && policy.approval.may_approve("jane.doe", "visits"));
-            assert!(policy.operations.contains(&Operation::Query) && policy.remarks().is_empty());
+            assert!(policy.operations.contains(&Operation::Query) && policy.warnings().is_empty());
             assert_eq!(
                 policy.operations.contains(&Operation::Training),
                 *preset != Preset::Questions

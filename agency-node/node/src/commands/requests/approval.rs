@@ -5,14 +5,14 @@ use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
 use crate::approval::steward_key::StewardKey;
-use crate::commands::support::context::{CommandContext, registered};
+use crate::commands::support::context::{CommandContext, find_dataset};
 use crate::consent::{ANY_VERSION, Approval, Consent, Decision, Passkey, SignedApproval};
 use crate::state::audit::{self, Event, PasskeyProof};
 use crate::state::storage::Change;
 
 /// The terms of an approval.
 #[derive(Clone, Copy)]
-pub(crate) struct Approving<'a> {
+pub(crate) struct ApprovalTerms<'a> {
     /// The validity period.
     pub(crate) expires: Duration,
     /// Whether the approval covers every version of the dataset.
@@ -20,14 +20,14 @@ pub(crate) struct Approving<'a> {
     /// Whether the approval covers jobs with a custom network.
     pub(crate) own_networks: bool,
     /// The dataset version that the steward reviewed, which must still be current.
-    pub(crate) seen: Option<&'a str>,
+    pub(crate) expected_version: Option<&'a str>,
 }
 
 /// The confirmation of a stored approval.
 #[derive(Debug)]
-pub(crate) struct Approved {
+pub(crate) struct ApprovalReceipt {
     /// Describes the steward, the subject and the expiry time.
-    pub(crate) words: String,
+    pub(crate) summary: String,
     /// A note that the approval was unnecessary, or that more are needed.
     pub(crate) note: Option<String>,
 }
@@ -48,7 +48,7 @@ impl Submission {
     pub(super) fn with_key(approval: Approval, key: &StewardKey) -> anyhow::Result<Self> {
         let (signed, key_fingerprint) =
             (approval.sign(&key.identity)?, key.identity.verifying_key().fingerprint());
-        Ok(Self { approval, signed, key_fingerprint, passkey: None, by: audit::operator() })
+        Ok(Self { approval, signed, key_fingerprint, passkey: None, by: audit::describe_account() })
     }
 
     /// A statement with an assertion, if that is by the registered passkey of its steward.
@@ -82,32 +82,39 @@ pub(super) async fn draft(
     context: &CommandContext,
     steward: &str,
     (hash, dataset): (&str, &str),
-    Approving { expires, any_version, own_networks, seen }: Approving<'_>,
+    ApprovalTerms { expires, any_version, own_networks, expected_version }: ApprovalTerms<'_>,
     end: Option<OffsetDateTime>,
 ) -> anyhow::Result<Approval> {
-    ensure_on_offer(context, hash, dataset).await?;
+    ensure_dataset_available(context, hash, dataset).await?;
     let version = match any_version {
         true => ANY_VERSION.to_owned(),
         false => context.version(dataset).map_err(anyhow::Error::msg)?,
     };
-    if let Some(seen) = seen.filter(|seen| *seen != version) {
-        bail!("the dataset {dataset} is version {version} now, not {seen}: review the request again");
+    if let Some(expected_version) =
+        expected_version.filter(|expected_version| *expected_version != version)
+    {
+        bail!(
+            "the dataset {dataset} is version {version} now, not {expected_version}: review the request again"
+        );
     }
     let issued = context.now.time().context("this node does not know the time")?;
     let expires = issued.checked_add(expires).into_iter().chain(end).min();
     let expires = expires.context("--expires is too far in the future")?.format(&Rfc3339)?;
-    let (of, times) = ((&*context.config.agency, hash), (&*context.now.0, &*expires));
-    Ok(Approval { own_networks, ..Approval::new(of, (dataset, &version), steward, times) })
+    let (subject, times) = ((&*context.config.agency, hash), (&*context.now.0, &*expires));
+    Ok(Approval { own_networks, ..Approval::new(subject, (dataset, &version), steward, times) })
 }
 
 /// Fails if a job or a study may not use its dataset any more.
-async fn ensure_on_offer(
+async fn ensure_dataset_available(
     context: &CommandContext,
     hash: &str,
     dataset: &str,
 ) -> anyhow::Result<()> {
     if let Some(row) = context.storage.withdrawn().await?.get(dataset) {
-        bail!("the dataset {dataset} has been withdrawn since {}, and no job can use it again", row.since());
+        bail!(
+            "the dataset {dataset} has been withdrawn since {}, and no job can use it again",
+            row.since()
+        );
     }
     if let Some(since) = context.storage.retired().await?.get(dataset)
         && !context.storage.open_jobs().await?.iter().any(|open| hex::encode(open.hash()) == hash)
@@ -117,7 +124,7 @@ async fn ensure_on_offer(
              retire {dataset} --undo` reinstates it"
         );
     }
-    registered(&context.datasets, dataset)?;
+    find_dataset(&context.datasets, dataset)?;
     Ok(())
 }
 
@@ -131,7 +138,7 @@ pub(super) async fn store(
 ) -> anyhow::Result<Option<String>> {
     let hash = &approval.job.clone();
     // A passkey signs some time after the statement was drafted.
-    ensure_on_offer(context, hash, &approval.dataset).await?;
+    ensure_dataset_available(context, hash, &approval.dataset).await?;
     let decision = Decision::Approved { approval: signed.clone() };
     let (note, lacks_people) = match judge(&signed, &context.consent_with(hash, &decision))? {
         Effect::Decisive => (None, false),

@@ -6,11 +6,11 @@ use time::Duration;
 use tributary_job::{Job, JobSpec, Manifest};
 use tributary_value::terminal::printable;
 
-use super::approval::{Approved, Approving, Effect, Submission, draft, store};
+use super::approval::{ApprovalReceipt, ApprovalTerms, Effect, Submission, draft, store};
 use super::studies::{self, OfferedStudy};
 use crate::approval::steward_key::StewardKey;
-use crate::commands::support::context::{CommandContext, checked_reason, record_no};
-use crate::consent::{Approval, Decision, Grounds, Standing, Verdict};
+use crate::commands::support::context::{CommandContext, checked_reason, store_refusal};
+use crate::consent::{Approval, ApprovalBasis, Decision, StudyStatus, Verdict};
 
 /// Maximum length of a reason, in characters.
 pub(crate) const MAX_REASON: usize = 300;
@@ -33,13 +33,13 @@ pub(crate) async fn approve_request(
     context: &CommandContext,
     prefix: &str,
     key: &StewardKey,
-    terms: Approving<'_>,
-) -> anyhow::Result<Approved> {
+    terms: ApprovalTerms<'_>,
+) -> anyhow::Result<ApprovalReceipt> {
     if let Some(study) = studies::find(context, prefix).await? {
         return studies::approve(context, &study, key, terms).await;
     }
     ensure_terms_of_job(terms)?;
-    approve(context, prefix, key, terms.expires, terms.seen).await
+    approve(context, prefix, key, terms.expires, terms.expected_version).await
 }
 
 /// The statement that a steward has to sign to approve a job or a study; [`submit_approval`] takes it back with the signature.
@@ -47,7 +47,7 @@ pub(crate) async fn draft_approval(
     context: &CommandContext,
     prefix: &str,
     steward: &str,
-    terms: Approving<'_>,
+    terms: ApprovalTerms<'_>,
 ) -> anyhow::Result<Approval> {
     if let Some(study) = studies::find(context, prefix).await? {
         return studies::draft_for_study(context, &study, steward, terms).await;
@@ -60,7 +60,7 @@ pub(crate) async fn draft_approval(
 pub(crate) async fn submit_approval(
     context: &CommandContext,
     submission: Submission,
-) -> anyhow::Result<Approved> {
+) -> anyhow::Result<ApprovalReceipt> {
     let hash = &submission.approval.job;
     if let Some(study) = studies::find(context, hash).await? {
         return studies::submit_for_study(context, &study, submission).await;
@@ -68,8 +68,11 @@ pub(crate) async fn submit_approval(
     submit_for_job(context, &approvable_job(context, hash).await?, submission).await
 }
 
-fn ensure_terms_of_job(terms: Approving<'_>) -> anyhow::Result<()> {
-    ensure!(!terms.any_version, "--any-version is for studies: a job is approved for one version only");
+fn ensure_terms_of_job(terms: ApprovalTerms<'_>) -> anyhow::Result<()> {
+    ensure!(
+        !terms.any_version,
+        "--any-version is for studies: a job is approved for one version only"
+    );
     ensure!(!terms.own_networks, "--own-networks is for studies: a job has one network at most");
     Ok(())
 }
@@ -92,9 +95,10 @@ pub(crate) async fn approve(
     key: &StewardKey,
     expires: Duration,
     seen: Option<&str>,
-) -> anyhow::Result<Approved> {
+) -> anyhow::Result<ApprovalReceipt> {
     let job = approvable_job(context, job).await?;
-    let terms = Approving { expires, any_version: false, own_networks: false, seen };
+    let terms =
+        ApprovalTerms { expires, any_version: false, own_networks: false, expected_version: seen };
     let approval = draft_for_job(context, &job, &key.name, terms).await?;
     submit_for_job(context, &job, Submission::with_key(approval, key)?).await
 }
@@ -102,9 +106,11 @@ pub(crate) async fn approve(
 /// Returns the job with this hash prefix, unless no approval could let it run.
 async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Result<Job> {
     let request = context.request(prefix).await?;
-    let requested_job = context.read(&request)?;
+    let requested_job = context.parse_job(&request)?;
     if let Some(outcome) = &request.outcome {
-        bail!("this job has ended at this node ({outcome}); the same work has to be submitted as a new job");
+        bail!(
+            "this job has ended at this node ({outcome}); the same work has to be submitted as a new job"
+        );
     }
     if let Some(no) = context.consent.refusal(&request.job) {
         bail!(
@@ -121,12 +127,12 @@ async fn draft_for_job(
     context: &CommandContext,
     job: &Job,
     steward: &str,
-    terms: Approving<'_>,
+    terms: ApprovalTerms<'_>,
 ) -> anyhow::Result<Approval> {
     let hash = job.hash().to_string();
     let approval = draft(context, steward, (&hash, &job.spec().dataset), terms, None).await?;
     let hidden =
-        Some(context.with_case(job, |case| case.hidden(&context.policy, &context.consent)));
+        Some(context.with_case(job, |case| case.hidden_columns(&context.policy, &context.consent)));
     Ok(Approval { hidden, ..approval })
 }
 
@@ -134,7 +140,7 @@ async fn submit_for_job(
     context: &CommandContext,
     requested_job: &Job,
     submission: Submission,
-) -> anyhow::Result<Approved> {
+) -> anyhow::Result<ApprovalReceipt> {
     let Approval { job, steward, dataset, dataset_version: version, expires, .. } =
         &submission.approval;
     let (name, short) = (&requested_job.spec().name, job.get(..12).unwrap_or(job));
@@ -143,24 +149,25 @@ async fn submit_for_job(
     );
     let (policy, before) = (&context.policy, &context.consent);
     let note = store(context, submission, false, |signed, consent| {
-        let holds = context.with_case(requested_job, |case| case.check(policy, before, signed));
+        let holds =
+            context.with_case(requested_job, |case| case.check_approval(policy, before, signed));
         let holds = holds.map_err(|error| error.to_string());
         Ok(match context.verdict(requested_job, consent) {
-            Verdict::Granted(Grounds::Steward { .. }) => Effect::Decisive,
+            Verdict::Granted(ApprovalBasis::Steward { .. }) => Effect::Decisive,
             Verdict::Granted(grounds) => {
                 Effect::Needless(format!("it runs without this approval: {grounds}"))
             }
-            Verdict::Waits(why) if holds.is_ok() => Effect::TooFew(why),
-            Verdict::Waits(why)
+            Verdict::Pending(why) if holds.is_ok() => Effect::TooFew(why),
+            Verdict::Pending(why)
             | Verdict::Unreadable(why)
             | Verdict::Refused(why)
             | Verdict::Excluded(why)
             | Verdict::NotCovered(why)
-            | Verdict::Outside(why)
-            | Verdict::Concealed(why) => Effect::Void(holds.err().unwrap_or(why)),
+            | Verdict::OutsideProject(why)
+            | Verdict::HiddenColumn(why) => Effect::Void(holds.err().unwrap_or(why)),
         })
     });
-    Ok(Approved { words, note: note.await? })
+    Ok(ApprovalReceipt { summary: words, note: note.await? })
 }
 
 /// As `refuse_as`, by this account and without a message.
@@ -172,7 +179,7 @@ pub(crate) async fn record_refusal(
     revoke: bool,
 ) -> anyhow::Result<&'static str> {
     refuse_as(
-        crate::state::audit::operator(),
+        crate::state::audit::describe_account(),
         context,
         job,
         Explanation { reason, message: "" },
@@ -195,22 +202,22 @@ pub(crate) async fn refuse_as(
     let reason = message.as_deref().filter(|_| reason.trim().is_empty()).unwrap_or(reason);
     let (reason, has_message) = (checked_reason(reason, MAX_REASON)?, message.is_some());
     let (job, study) = resolve(context, job).await?;
-    let what = study.as_ref().map_or("job", |offered| offered.study.word());
+    let what = study.as_ref().map_or("job", |offered| offered.study.noun());
     let at = context.now.0.clone();
     // A request with too few approvals can still be denied.
     let approvals = context.consent.approvals_of(&job).count();
-    let (is_begun, approved) =
+    let (has_approvals, approved) =
         (approvals > 0, approvals >= context.policy.approval.people as usize);
     let decision = if revoke {
         // Revoking is the emergency stop, so it also ends a job that the policy or its study has let pass.
-        let has_passed = !is_begun && study.is_none() && is_granted(context, &job).await?;
-        ensure!(is_begun || has_passed, "this {what} is not approved; `study deny` denies it");
+        let has_passed = !has_approvals && study.is_none() && is_granted(context, &job).await?;
+        ensure!(has_approvals || has_passed, "this {what} is not approved; `study deny` denies it");
         Decision::Revoked { by: by.clone(), at, reason, message }
     } else {
         ensure!(!approved, "this {what} is approved; `study revoke` revokes that");
         Decision::Denied { by: by.clone(), at, reason, message }
     };
-    record_no(&context.storage, &job, study.is_some(), &decision).await?;
+    store_refusal(&context.storage, &job, study.is_some(), &decision).await?;
     if let Some(study) = study {
         end_jobs_of(context, &study, by).await?;
     }
@@ -230,12 +237,12 @@ pub(crate) async fn refuse_as(
 
 /// Whether a job may run here now, on whatever grounds.
 async fn is_granted(context: &CommandContext, job: &str) -> anyhow::Result<bool> {
-    let job = context.read(&context.request(job).await?)?;
+    let job = context.parse_job(&context.request(job).await?)?;
     Ok(matches!(context.verdict(&job, &context.consent), Verdict::Granted(_)))
 }
 
 /// Withdraws one steward's approval and keeps the others. Returns a description of the effect.
-pub(crate) async fn take_back(
+pub(crate) async fn withdraw_approval(
     by: String,
     context: &CommandContext,
     hash: &str,
@@ -253,18 +260,18 @@ pub(crate) async fn take_back(
     let at = context.now.0.clone();
     let decision = Decision::Withdrawn { steward: steward.to_owned(), by, at, reason };
     let consent = context.consent_with(&hash, &decision);
-    let goes_on = match &study {
-        Some(study) => matches!(study.standing(context, &consent), Standing::Approved { .. }),
+    let continues = match &study {
+        Some(study) => matches!(study.status(context, &consent), StudyStatus::Approved { .. }),
         None => {
-            let job = context.read(&context.request(&hash).await?)?;
+            let job = context.parse_job(&context.request(&hash).await?)?;
             matches!(context.verdict(&job, &consent), Verdict::Granted(_))
         }
     };
-    record_no(&context.storage, &hash, study.is_some(), &decision).await?;
-    if !goes_on {
+    store_refusal(&context.storage, &hash, study.is_some(), &decision).await?;
+    if !continues {
         context.storage.mark_steward_asked(&hash).await?;
     }
-    let rest = match goes_on {
+    let rest = match continues {
         true => "it is still authorised and continues",
         false => "its work stops before its next charge, until a steward approves it again",
     };
@@ -287,9 +294,9 @@ async fn end_jobs_of(
         if spec.is_ok_and(is_of_it) {
             let (job, at) = (hex::encode(open.hash()), context.now.0.clone());
             let reason =
-                format!("its {} {} was refused", study.word(), hash.get(..12).unwrap_or(hash));
+                format!("its {} {} was refused", study.noun(), hash.get(..12).unwrap_or(hash));
             let decision = Decision::Revoked { by: by.clone(), at, reason, message: None };
-            record_no(&context.storage, &job, false, &decision).await?;
+            store_refusal(&context.storage, &job, false, &decision).await?;
         }
     }
     Ok(())

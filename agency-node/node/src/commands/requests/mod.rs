@@ -14,11 +14,11 @@ use time::Duration;
 use tributary_data::records::Inspection;
 use tributary_job::Job;
 use tributary_process::println_hint;
-use tributary_render::in_lines;
+use tributary_render::format_sections;
 
-use self::approval::{Approved, Approving};
-use self::decide::{Explanation, approve_request, refuse_as, span, take_back};
-use super::Dir;
+use self::approval::{ApprovalReceipt, ApprovalTerms};
+use self::decide::{Explanation, approve_request, refuse_as, span, withdraw_approval};
+use super::DataDirArg;
 use crate::approval::briefs;
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, Passphrase};
@@ -33,7 +33,7 @@ pub enum Requests {
     /// List pending jobs and studies, with their decisions.
     List {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// Include those that have ended.
         #[arg(long)]
         all: bool,
@@ -44,7 +44,7 @@ pub enum Requests {
     /// Explain a job's computation, data and privacy cost, or what a study requests.
     Show {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The hash of the job or study, or the beginning of it.
         #[arg(value_name = "HASH")]
         job: String,
@@ -64,7 +64,7 @@ pub enum Requests {
     /// Approving a project joins it with one dataset, but does not authorise any job.
     Approve {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The hash of the job or study, or the beginning of it.
         #[arg(value_name = "HASH")]
         job: String,
@@ -90,23 +90,23 @@ pub enum Requests {
     /// Deny a pending job or study. No steward's key is needed, because the node's operator may always deny.
     Deny {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The hash of the job or study, or the beginning of it.
         #[arg(value_name = "HASH")]
         job: String,
         #[command(flatten)]
-        why: Why,
+        why: RefusalArgs,
     },
     /// Revoke all approvals of a job or study. A running job, or every job of a study, ends permanently at this node
     /// before its next charge. Revoking a project leaves it.
     Revoke {
         #[command(flatten)]
-        dir: Dir,
+        dir: DataDirArg,
         /// The hash of the job or study, or the beginning of it.
         #[arg(value_name = "HASH")]
         job: String,
         #[command(flatten)]
-        why: Why,
+        why: RefusalArgs,
         /// Withdraw only this steward's approval. Other approvals remain valid, and the request waits if too few
         /// remain.
         #[arg(long, value_name = "NAME", conflicts_with = "message")]
@@ -116,7 +116,7 @@ pub enum Requests {
 
 // The options that explain a refusal.
 #[derive(Debug, clap::Args)]
-pub struct Why {
+pub struct RefusalArgs {
     /// The reason, which is stored only in this agency's audit log.
     #[arg(long, value_name = "TEXT", required_unless_present = "message")]
     reason: Option<String>,
@@ -126,7 +126,7 @@ pub struct Why {
     message: Option<String>,
 }
 
-impl Why {
+impl RefusalArgs {
     fn explanation(&self) -> Explanation<'_> {
         let [reason, message] =
             [&self.reason, &self.message].map(|text| text.as_deref().unwrap_or_default());
@@ -157,16 +157,17 @@ impl Requests {
                 any_version,
                 own_networks,
             } => {
-                let passphrase = passphrase.read()?;
+                let passphrase = passphrase.parse_job()?;
                 let key = StewardKey::load(&key, passphrase.as_deref().map(String::as_str))?;
-                let terms = Approving {
+                let terms = ApprovalTerms {
                     expires,
                     any_version,
                     own_networks,
-                    seen: dataset_version.as_deref(),
+                    expected_version: dataset_version.as_deref(),
                 };
                 let context = CommandContext::open(&dir).await?;
-                let Approved { words, note } = approve_request(&context, &job, &key, terms).await?;
+                let ApprovalReceipt { summary: words, note } =
+                    approve_request(&context, &job, &key, terms).await?;
                 note.iter().for_each(|note| println!("note: {note}"));
                 println_hint!("{words}; `agency-node study revoke` revokes it");
                 Ok(())
@@ -174,10 +175,11 @@ impl Requests {
             Self::Deny { dir, job, why } => refuse(&dir, &job, &why, false).await,
             Self::Revoke { dir, job, why, steward: None } => refuse(&dir, &job, &why, true).await,
             Self::Revoke { dir, job, why, steward: Some(steward) } => {
-                let (context, by) = (CommandContext::open(&dir).await?, audit::operator());
+                let (context, by) = (CommandContext::open(&dir).await?, audit::describe_account());
                 println!(
                     "{}",
-                    take_back(by, &context, &job, &steward, why.explanation().reason).await?
+                    withdraw_approval(by, &context, &job, &steward, why.explanation().reason)
+                        .await?
                 );
                 Ok(())
             }
@@ -185,23 +187,34 @@ impl Requests {
     }
 }
 
-async fn refuse(dir: &Dir, job: &str, why: &Why, revoke: bool) -> anyhow::Result<()> {
+async fn refuse(
+    dir: &DataDirArg,
+    job: &str,
+    why: &RefusalArgs,
+    revoke: bool,
+) -> anyhow::Result<()> {
     let context = CommandContext::open(dir).await?;
-    println!("{}", refuse_as(audit::operator(), &context, job, why.explanation(), revoke).await?);
+    println!(
+        "{}",
+        refuse_as(audit::describe_account(), &context, job, why.explanation(), revoke).await?
+    );
     Ok(())
 }
 
 /// Lists pending and approved jobs and studies, or all known ones, oldest first.
-pub(crate) async fn listed(context: &CommandContext, all: bool) -> anyhow::Result<Vec<State>> {
+pub(crate) async fn list_requests(
+    context: &CommandContext,
+    all: bool,
+) -> anyhow::Result<Vec<RequestStatus>> {
     let mut rows = studies::list(context, all).await?;
     let jobs = context.storage.requests().await?.into_iter().filter(|r| all || r.outcome.is_none());
-    rows.extend(jobs.map(|request| state_of(context, &request)));
+    rows.extend(jobs.map(|request| request_status(context, &request)));
     rows.sort_by_key(|row| row.first_seen.clone());
     Ok(rows)
 }
 
 async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result<()> {
-    let rows = listed(context, all).await?;
+    let rows = list_requests(context, all).await?;
     if json {
         return print_json(&serde_json::to_value(rows)?);
     }
@@ -210,7 +223,7 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
             "no job waits for approval; `agency-node study list --all` shows those that have ended"
         );
     }
-    for State { kind, hash, name, dataset, first_seen, state, why, asks } in &rows {
+    for RequestStatus { kind, hash, name, dataset, first_seen, state, why, asks } in &rows {
         let short = hash.get(..12).unwrap_or(hash);
         let what = if *kind == "job" { String::new() } else { format!("{kind} ") };
         println_hint!("{short}  {state:<9} {what}{name} on {dataset}, since {first_seen}: {why}");
@@ -221,7 +234,7 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
 
 /// The status of a request.
 #[derive(Serialize)]
-pub(crate) struct State {
+pub(crate) struct RequestStatus {
     /// `job`, `study` or `project`.
     pub(crate) kind: &'static str,
     /// Its hash, hex.
@@ -242,10 +255,10 @@ pub(crate) struct State {
 }
 
 /// Returns the status of a job request.
-pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State {
-    let read = context.read(request);
+pub(crate) fn request_status(context: &CommandContext, request: &RequestRow) -> RequestStatus {
+    let read = context.parse_job(request);
     let (state, why) = match &read {
-        Ok(job) => stands(context, request, job),
+        Ok(job) => job_status(context, request, job),
         Err(error) => ("unreadable", error.to_string()),
     };
     let spec = read.as_ref().ok().map(Job::spec);
@@ -253,45 +266,45 @@ pub(crate) fn state_of(context: &CommandContext, request: &RequestRow) -> State 
         spec.map_or(["?"; 2], |spec| [&*spec.name, &*spec.dataset]).map(str::to_owned);
     let asks = spec.filter(|spec| spec.query.is_some()).map(|spec| spec.purpose().into_owned());
     let (hash, first_seen) = (request.job.clone(), request.first_seen.clone());
-    State { kind: "job", hash, name, dataset, first_seen, state, why, asks }
+    RequestStatus { kind: "job", hash, name, dataset, first_seen, state, why, asks }
 }
 
 /// Returns a job's status word and explanation.
-fn stands(context: &CommandContext, request: &RequestRow, job: &Job) -> (&'static str, String) {
+fn job_status(context: &CommandContext, request: &RequestRow, job: &Job) -> (&'static str, String) {
     match (&request.outcome, context.verdict(job, &context.consent)) {
         (Some(outcome), _) => ("over", outcome.clone()),
         (None, Verdict::Granted(grounds)) => ("approved", grounds.to_string()),
-        (None, Verdict::Waits(why)) => ("waits", why),
+        (None, Verdict::Pending(why)) => ("waits", why),
         (None, Verdict::Unreadable(why)) => ("approved", why),
         (None, Verdict::Refused(why)) => ("denied", why),
         (
             None,
             Verdict::Excluded(why)
             | Verdict::NotCovered(why)
-            | Verdict::Outside(why)
-            | Verdict::Concealed(why),
+            | Verdict::OutsideProject(why)
+            | Verdict::HiddenColumn(why),
         ) => ("refused", why),
     }
 }
 
 async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result<()> {
     let request = context.request(job).await?;
-    let job = context.read(&request)?;
+    let job = context.parse_job(&request)?;
     if json {
         return print_json(&context.brief(&job));
     }
-    let Look { rows, warnings } = look(context, &job);
+    let TableInspection { rows, warnings } = inspect_table(context, &job);
     let brief = context.brief_with(&job, rows);
-    let State { state, why, .. } = state_of(context, &request);
+    let RequestStatus { state, why, .. } = request_status(context, &request);
     println!("{}: {}", brief.name, brief.purpose);
-    print!("\n{}", in_lines(&briefs::job(&brief)));
-    let standing = briefs::stands(state, &why, &request.first_seen, &warnings);
+    print!("\n{}", format_sections(&briefs::job_sections(&brief)));
+    let standing = briefs::status_section(state, &why, &request.first_seen, &warnings);
     print!("\n{}", tributary_process::hints::spell(&standing.to_string()));
     Ok(())
 }
 
 /// The result of inspecting a table for a job.
-pub(crate) struct Look {
+pub(crate) struct TableInspection {
     /// As [`CommandContext::rows`].
     pub(crate) rows: Option<u64>,
     /// Problems found in the table.
@@ -299,29 +312,31 @@ pub(crate) struct Look {
 }
 
 /// Inspects the table for the steward only. Nothing that other parties are told depends on a cell.
-pub(crate) fn look(context: &CommandContext, job: &Job) -> Look {
+pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspection {
     let spec = job.spec();
-    let counted = |warnings| Look { rows: context.rows(&spec.dataset), warnings };
+    let counted = |warnings| TableInspection { rows: context.rows(&spec.dataset), warnings };
     let Some(row) = context.datasets.iter().find(|row| row.name == spec.dataset) else {
         return counted(Vec::new());
     };
     if spec.query.is_none() && spec.data.text.is_some() {
-        return counted(crate::commands::model::base::remark(context, job).into_iter().collect());
+        return counted(
+            crate::commands::model::base::missing_model_note(context, job).into_iter().collect(),
+        );
     }
     let records = match context.records(&row.name) {
         Ok(records) => records,
         Err(problem) => return counted(vec![format!("the table cannot be read: {problem}")]),
     };
     let (found, what) = match &spec.query {
-        Some(query) => (records.inspect_question(query), "answer this query"),
+        Some(query) => (records.inspect_for_query(query), "answer this query"),
         None => (records.inspect(&spec.data), "serve this job"),
     };
     match found {
-        Ok(Inspection { rows, report, unsettled }) => {
-            let report = if spec.query.is_some() { report } else { report.of_job(spec) };
-            let declared = declared::remark(&row.name, row.declared_records, report.rows);
+        Ok(Inspection { rows, report, changed_columns: unsettled }) => {
+            let report = if spec.query.is_some() { report } else { report.with_job_targets(spec) };
+            let declared = declared::size_warning(&row.name, row.declared_records, report.rows);
             let changed = crate::datasets::format_changes::warning(&row.name, &unsettled);
-            Look {
+            TableInspection {
                 rows,
                 warnings: declared.into_iter().chain(report.remarks()).chain(changed).collect(),
             }

@@ -5,21 +5,21 @@ use tributary_secagg::Identity;
 use super::decide::approve;
 use super::decide::record_refusal;
 use super::*;
-use crate::consent::brief::Brief;
+use crate::consent::brief::JobBrief;
 use crate::data_dir::DataDir;
-use crate::engine::Record;
+use crate::engine::StateChange;
 use crate::fixtures::steward::{POLICY, offer, register, waiting, waiting_for};
 use crate::fixtures::{groups, questions, withdrawn};
 use crate::state::audit::Event;
 use crate::state::storage::{Change, Durable as _};
 
 pub(super) async fn context(dir: &DataDir) -> CommandContext {
-    CommandContext::of(dir.clone()).await.unwrap()
+    CommandContext::from_dir(dir.clone()).await.unwrap()
 }
 
 /// Renders a brief as terminal text.
-pub(super) fn said(brief: &Brief) -> String {
-    let sections: String = briefs::job(brief).iter().map(ToString::to_string).collect();
+pub(super) fn render(brief: &JobBrief) -> String {
+    let sections: String = briefs::job_sections(brief).iter().map(ToString::to_string).collect();
     format!("{}\n{sections}", brief.purpose)
 }
 
@@ -35,7 +35,7 @@ async fn an_approval_is_stored_recorded_and_taken_back() {
     approve(&context(&dir).await, &job[..8], &jane, days(30), None).await.unwrap();
     let after = context(&dir).await;
     let request = after.request(&job).await.unwrap();
-    let State { state, why, .. } = state_of(&after, &request);
+    let RequestStatus { state, why, .. } = request_status(&after, &request);
     assert_eq!(state, "approved", "{why}");
     assert!(
         record_refusal(&after, &job, "no", false).await.is_err(),
@@ -43,7 +43,7 @@ async fn an_approval_is_stored_recorded_and_taken_back() {
     );
     record_refusal(&after, &job, "a person withdrew", true).await.unwrap();
     let after = context(&dir).await;
-    assert_eq!(state_of(&after, &request).state, "denied");
+    assert_eq!(request_status(&after, &request).state, "denied");
     assert!(record_refusal(&after, &job, "again", true).await.is_err(), "nothing to take back");
     // A revoked job has ended, or will end once a stopped daemon restarts.
     let error = approve(&after, &job, &jane, days(30), None).await.unwrap_err().to_string();
@@ -76,7 +76,7 @@ async fn an_approval_does_not_replace_what_was_decided_meanwhile() {
     assert!(error.contains("review the request again"), "{error}");
     let after = context(&dir).await;
     let request = after.request(&job).await.unwrap();
-    assert_eq!(state_of(&after, &request).state, "denied");
+    assert_eq!(request_status(&after, &request).state, "denied");
 }
 
 #[tokio::test]
@@ -116,7 +116,12 @@ async fn nothing_is_approved_that_uses_a_withdrawn_dataset() {
     context(&dir).await.record(&event, Change::Withdraw(&row)).await.unwrap();
     let after = context(&dir).await;
     let study = studies::find(&after, &study).await.unwrap().unwrap();
-    let terms = Approving { expires: days(30), any_version: true, own_networks: false, seen: None };
+    let terms = ApprovalTerms {
+        expires: days(30),
+        any_version: true,
+        own_networks: false,
+        expected_version: None,
+    };
     for approved in [
         approve(&after, &job, &jane, days(30), None).await,
         studies::approve(&after, &study, &jane, terms).await,
@@ -134,7 +139,8 @@ async fn a_dataset_that_changes_after_the_approval_is_seen_in_the_list() {
     approve(&context(&dir).await, &job, &jane, days(30), None).await.unwrap();
     std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
     let after = context(&dir).await;
-    let State { state, why, .. } = state_of(&after, &after.request(&job).await.unwrap());
+    let RequestStatus { state, why, .. } =
+        request_status(&after, &after.request(&job).await.unwrap());
     assert_eq!(state, "waits");
     assert!(why.contains("has changed since jane approved"), "{why}");
 }
@@ -143,8 +149,8 @@ async fn a_dataset_that_changes_after_the_approval_is_seen_in_the_list() {
 async fn the_brief_says_what_runs_on_what_at_what_cost_and_who_is_unknown() {
     let (_root, dir, job) = waiting().await;
     let context = context(&dir).await;
-    let job = context.read(&context.request(&job).await.unwrap()).unwrap();
-    let text = said(&context.brief(&job));
+    let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
+    let text = render(&context.brief(&job));
     for words in [
         "A small job for tests.",
         "has sent no full name or address: ask the central team",
@@ -172,14 +178,15 @@ async fn the_brief_says_whether_the_model_s_papers_name_the_agency() {
         let text = format!("{}\n[card]\nname_agencies = {names}\n", crate::fixtures::JOB);
         let (_root, dir, job) = waiting_for(&text).await;
         let context = context(&dir).await;
-        let job = context.read(&context.request(&job).await.unwrap()).unwrap();
-        let text = said(&context.brief(&job));
+        let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
+        let text = render(&context.brief(&job));
         assert_eq!(text.contains("recipients of the model: this agency's name"), names, "{text}");
     }
     let says = "\n[card]\nintended_use = \"Endorsed by all.\"\nlimits = \"None.\"\n";
     let (_root, dir, job) = waiting_for(&(crate::fixtures::JOB.to_owned() + says)).await;
     let context = context(&dir).await;
-    let text = said(&context.brief(&context.read(&context.request(&job).await.unwrap()).unwrap()));
+    let text =
+        render(&context.brief(&context.parse_job(&context.request(&job).await.unwrap()).unwrap()));
     assert!(text.contains("\"Endorsed by all.\"") && text.contains("\"None.\""), "{text}");
 }
 
@@ -189,8 +196,8 @@ async fn the_brief_says_that_numbers_about_this_agency_alone_are_shown() {
         let text = groups::job(&format!("attribution = {attribution}\n"));
         let (_root, dir, job) = waiting_for(&text).await;
         let context = context(&dir).await;
-        let job = context.read(&context.request(&job).await.unwrap()).unwrap();
-        let text = said(&context.brief(&job));
+        let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
+        let text = render(&context.brief(&job));
         assert!(text.contains("counts of held-out records by group"), "{text}");
         let alone = text.contains("NUMBERS ABOUT THIS AGENCY ALONE");
         assert!(
@@ -206,8 +213,8 @@ async fn the_brief_says_that_numbers_about_this_agency_alone_are_shown() {
 async fn the_brief_of_a_question_says_what_is_asked_and_what_it_takes_of_the_budget() {
     let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
     let context = context(&dir).await;
-    let job = context.read(&context.request(&hash).await.unwrap()).unwrap();
-    let text = said(&context.brief(&job));
+    let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
+    let text = render(&context.brief(&job));
     for words in [
         "WHAT IS ASKED\n  Of all rows, for each y (0, 1): the number of rows; the sum of x",
         "One vector of 12 sums leaves, masked.",
@@ -231,24 +238,24 @@ async fn the_brief_of_a_question_says_what_is_asked_and_what_it_takes_of_the_bud
 async fn the_list_says_what_a_question_asks_in_a_line_that_steers_no_terminal() {
     let (_root, dir, _) =
         waiting_for(&questions::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
-    let rows = listed(&context(&dir).await, true).await.unwrap();
+    let rows = list_requests(&context(&dir).await, true).await.unwrap();
     let asks = rows[0].asks.as_ref().unwrap();
     assert!(asks.starts_with("Of all rows, for each y (0, ") && asks.contains("number of rows"));
     assert!(!asks.contains(char::is_control), "{asks:?}");
     let (_root, dir, _) = waiting().await;
-    assert_eq!(listed(&context(&dir).await, true).await.unwrap()[0].asks, None);
+    assert_eq!(list_requests(&context(&dir).await, true).await.unwrap()[0].asks, None);
 }
 
 #[tokio::test]
 async fn a_steward_is_warned_of_columns_that_a_question_cannot_read() {
     let (root, dir, hash) = waiting_for(questions::QUESTION).await;
     let context = context(&dir).await;
-    let job = context.read(&context.request(&hash).await.unwrap()).unwrap();
+    let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let write = |text: String| std::fs::write(root.path().join("t.csv"), text).unwrap();
     write("x,y\n".to_owned() + &"1.5,0\n2.5,1\n".repeat(3));
-    assert!(look(&context, &job).warnings.is_empty());
+    assert!(inspect_table(&context, &job).warnings.is_empty());
     write("x;y\n".to_owned() + &"1,5;0\n2,5;1\n".repeat(3));
-    let warnings = look(&context, &job).warnings;
+    let warnings = inspect_table(&context, &job).warnings;
     let [share, remedy] = &warnings[..] else { panic!("{warnings:?}") };
     assert_eq!(share, "x: 100 % not numbers");
     assert!(
@@ -262,11 +269,11 @@ async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() 
     for job in [questions::QUESTION, crate::fixtures::JOB] {
         let (root, dir, hash) = waiting_for(job).await;
         let context = context(&dir).await;
-        let job = context.read(&context.request(&hash).await.unwrap()).unwrap();
+        let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
         for (pairs, says) in [(2, "copied completely?"), (6, "12 rows, and 10 are declared")] {
             let table = "x,y\n".to_owned() + &"1,0\n2,1\n".repeat(pairs);
             std::fs::write(root.path().join("t.csv"), table).unwrap();
-            let warnings = look(&context, &job).warnings;
+            let warnings = inspect_table(&context, &job).warnings;
             assert!(warnings.len() == 1 && warnings[0].contains(says), "{warnings:?}");
         }
     }
@@ -280,7 +287,7 @@ async fn requests_are_bounded_and_those_with_a_decision_stay() {
     for i in 0..crate::consent::MAX_WAITING + 20 {
         let (job, at) =
             (format!("{i:064x}"), format!("2026-02-01T00:{:02}:{:02}Z", i / 60, i % 60));
-        let record = Record::Requested { job, manifest: "{}".into(), at };
+        let record = StateChange::Requested { job, manifest: "{}".into(), at };
         storage.persist(&record).await.unwrap();
     }
     let left = storage.requests().await.unwrap();
@@ -295,9 +302,9 @@ async fn questions_that_are_over_push_out_no_job_that_waits() {
     let storage = dir.storage().await.unwrap();
     for i in 0..crate::consent::MAX_WAITING + 20 {
         let (job, at) = (format!("{i:064x}"), "2026-02-01T00:00:00Z".to_owned());
-        let requested = Record::Requested { job: job.clone(), manifest: "{}".into(), at };
+        let requested = StateChange::Requested { job: job.clone(), manifest: "{}".into(), at };
         storage.persist(&requested).await.unwrap();
-        let closed = Record::RequestClosed { job, outcome: "completed".into() };
+        let closed = StateChange::RequestClosed { job, outcome: "completed".into() };
         storage.persist(&closed).await.unwrap();
     }
     let left = storage.requests().await.unwrap();
@@ -309,21 +316,23 @@ async fn what_a_question_has_asked_can_be_read_after_a_hundred_others() {
     let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
     let storage = dir.storage().await.unwrap();
     let manifest = storage.requests().await.unwrap().remove(0).manifest;
-    let accepted = Record::Accepted { entry: None, job: hash.clone(), manifest };
+    let accepted = StateChange::Accepted { entry: None, job: hash.clone(), manifest };
     storage.persist(&accepted).await.unwrap();
     let (job, outcome) = (hash.clone(), "completed".to_owned());
-    let ended = Record::Ended { entry: None, job, outcome, keeps: false };
+    let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };
     storage.persist(&ended).await.unwrap();
     for i in 0..crate::consent::MAX_WAITING {
         let (job, at) = (format!("{i:064x}"), "2026-02-01T00:00:00Z".to_owned());
-        let requested = Record::Requested { job, manifest: "{}".into(), at };
+        let requested = StateChange::Requested { job, manifest: "{}".into(), at };
         storage.persist(&requested).await.unwrap();
     }
     assert!(storage.requests().await.unwrap().iter().all(|request| request.job != hash));
     let context = context(&dir).await;
     let request = context.request(&hash[..12]).await.unwrap();
-    assert_eq!(state_of(&context, &request).state, "over");
-    assert!(said(&context.brief(&context.read(&request).unwrap())).contains("WHAT IS ASKED"));
+    assert_eq!(request_status(&context, &request).state, "over");
+    assert!(
+        render(&context.brief(&context.parse_job(&request).unwrap())).contains("WHAT IS ASKED")
+    );
 }
 
 #[test]

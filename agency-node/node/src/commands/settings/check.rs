@@ -5,19 +5,19 @@
 
 use std::path::Path;
 
-use tributary_daemon::data_dir::file_modes::{self, FoundFile};
-use tributary_daemon::{follow, observe};
+use tributary_daemon::data_dir::file_modes::{self, FilePermissions};
+use tributary_daemon::{monitoring, notifications};
 use tributary_process::eprintln_hint;
 use tributary_process::shell::quoted;
 use tributary_transport::TrustDomain;
 
-use crate::book::Book;
+use crate::budget_ledger::BudgetLedger;
 use crate::commands::status::DatasetState;
 use crate::commands::status::daemon::Daemon;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Kind, postgres};
-use crate::monitoring::notices;
+use crate::monitoring::notifications;
 use crate::state::storage::DatasetRow;
 
 /// Checks a data directory.
@@ -28,8 +28,8 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     dir.credentials(&config)?.check(&TrustDomain::default())?;
     let storage = dir.storage().await?;
     storage.check_audit().await?;
-    let book = Book::replay(&storage.book().await?)?;
-    let share = |a: &str, b: &str| book.account_of(a) == book.account_of(b);
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let share = |a: &str, b: &str| ledger.account_name(a) == ledger.account_name(b);
     let datasets = storage.datasets().await?;
     for (a, b, how) in crate::datasets::duplicates::conflicts(&datasets, share) {
         eprintln_hint!(
@@ -38,11 +38,11 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
         );
     }
     // Reading the tables themselves could take longer than a service may take to start.
-    let states = DatasetState::all(dir, &storage, &book).await?;
+    let states = DatasetState::load_all(dir, &storage, &ledger).await?;
     for warning in states.iter().filter_map(|dataset| dataset.unlisted(&policy.datasets)) {
         eprintln_hint!("warning: {warning}");
     }
-    for DatasetState { row, problem, beyond, .. } in
+    for DatasetState { row, problem, excess_rows: beyond, .. } in
         states.into_iter().filter(DatasetState::is_offered)
     {
         for problem in problem.into_iter().chain(beyond).chain(exposed_key(&row)) {
@@ -53,20 +53,20 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     for problem in crate::desk::service::check(dir, &config).await {
         eprintln_hint!("warning: {problem}");
     }
-    let targets = follow::check(&notices::targets(dir, &config)?);
-    modes(dir, &config)?
+    let targets = notifications::check(&notifications::targets(dir, &config)?);
+    file_mode_warnings(dir, &config)?
         .iter()
         .chain(&targets)
         .for_each(|warning| eprintln_hint!("warning: {warning}"));
     // The daemon itself has the port while it runs.
-    if let (Some(address), Daemon::Down(_)) = (config.metrics, Daemon::of(dir)?) {
-        observe::bind(address).await.map_err(anyhow::Error::msg)?;
+    if let (Some(address), Daemon::Down(_)) = (config.metrics, Daemon::probe(dir)?) {
+        monitoring::bind(address).await.map_err(anyhow::Error::msg)?;
     }
     let file = dir.config_file();
     let trainers = dir.trainers(&config, config.trainer, &policy);
-    match trainers.used(&policy) {
+    match trainers.probe_devices(&policy) {
         Ok(used) => println!("{} is valid; this node trains on {used}", file.display()),
-        Err(problem) if trainers.are_needed() => anyhow::bail!(problem),
+        Err(problem) if trainers.required_at_start() => anyhow::bail!(problem),
         Err(problem) => {
             println!(
                 "{} is valid; larger models cannot be trained here: {problem}",
@@ -80,19 +80,21 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
 /// Returns a warning if other users can read the client key of a dataset's database.
 fn exposed_key(row: &DatasetRow) -> Option<String> {
     Kind::parse(&row.source.kind).ok().filter(|kind| *kind == Kind::Postgres)?;
-    file_modes::exposed_key(&postgres::Config::load(Path::new(&row.path)).ok()?.client_key?)
+    file_modes::exposed_key_warning(&postgres::Config::load(Path::new(&row.path)).ok()?.client_key?)
 }
 
 /// Returns warnings about files that other users can modify, or secret files that they can read.
-pub(crate) fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
+pub(crate) fn file_mode_warnings(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let policy = dir.path().join(&config.policy);
     let mut warnings = Vec::new();
-    for found in file_modes::files(dir.path(), std::slice::from_ref(&policy))? {
-        let FoundFile { path, mode, user, owner } = found;
+    for found in file_modes::list_permissions(dir.path(), std::slice::from_ref(&policy))? {
+        let FilePermissions { path, mode, user, directory_owner: owner } = found;
         let shown = path.display();
         let (others, why) = match is_secret(&path, config) {
             true => (mode & 0o077, "others may read or change it"),
-            false if path == policy => (mode & 0o022, "anyone who can write it decides what runs here"),
+            false if path == policy => {
+                (mode & 0o022, "anyone who can write it decides what runs here")
+            }
             false => (mode & 0o022, "others may change it"),
         };
         if others != 0 {
@@ -115,7 +117,7 @@ pub(crate) fn modes(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String
 fn is_secret(path: &Path, config: &Config) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     name.starts_with(crate::state::storage::FILE)
-        || (name == crate::config::FILE && config.names_password())
+        || (name == crate::config::FILE && config.has_proxy_password())
 }
 
 #[cfg(all(test, unix))]
@@ -125,7 +127,7 @@ mod tests {
 
     #[tokio::test]
     async fn files_that_others_may_change_or_read_are_named() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         dir.storage().await.unwrap().close().await;
         let policy = dir.path().join("policy.toml");
         std::fs::write(&policy, crate::policy::EXAMPLE).unwrap();
@@ -133,7 +135,7 @@ mod tests {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
         };
         let config = dir.config().unwrap();
-        let found = || modes(&dir, &config).unwrap();
+        let found = || file_mode_warnings(&dir, &config).unwrap();
         set(&policy, 0o644);
         set(&dir.config_file(), 0o644);
         assert_eq!(found(), Vec::<String>::new());
@@ -147,7 +149,12 @@ mod tests {
         assert!(said.contains("node.db has the mode 644") && said.contains("chmod 600"), "{said}");
         set(&database, 0o600);
         let secret = Config { proxy: Some("http://u:p@proxy:1".into()), ..config.clone() };
-        assert!(modes(&dir, &secret).unwrap().join("\n").contains("node.toml has the mode 644"));
+        assert!(
+            file_mode_warnings(&dir, &secret)
+                .unwrap()
+                .join("\n")
+                .contains("node.toml has the mode 644")
+        );
     }
 
     #[test]

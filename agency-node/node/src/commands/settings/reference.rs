@@ -2,7 +2,7 @@
 
 use tributary_data::mapping::Mapping;
 use tributary_job::catalogue::DatasetCard;
-use tributary_settings::reference::{markdown, of_schema};
+use tributary_settings::reference::{markdown, schema_markdown};
 
 use crate::config::Config;
 use crate::datasets::records::postgres;
@@ -33,7 +33,7 @@ impl File {
         match self {
             Self::Node => markdown::<Config>(LEVEL),
             Self::Policy => markdown::<Policy>(LEVEL),
-            Self::Mapping => of_schema(&Mapping::schema(), LEVEL),
+            Self::Mapping => schema_markdown(&Mapping::schema(), LEVEL),
             Self::Postgres => markdown::<postgres::Config>(LEVEL),
             Self::Card => markdown::<DatasetCard>(LEVEL),
             Self::Job => markdown::<tributary_job::JobSpec>(LEVEL),

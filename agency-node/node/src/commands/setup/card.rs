@@ -28,7 +28,7 @@ pub(super) async fn describe(
     given: Option<&Path>,
     terminal: Option<Terminal>,
 ) -> anyhow::Result<()> {
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     if let Some(file) = given {
         return card::publish(dir, &storage, row, file).await;
     }
@@ -36,7 +36,7 @@ pub(super) async fn describe(
     if !draft.exists() {
         let answered = terminal.map(|terminal| ask(terminal, row)).transpose()?.flatten();
         let is_answered = answered.is_some();
-        let text = answered.map_or_else(|| card::form(row), Ok)?;
+        let text = answered.map_or_else(|| card::card_template(row), Ok)?;
         tributary_files::save(&draft, text.as_bytes(), false)?;
         if !is_answered {
             println!("{}: a draft card to fill in; nothing is published yet", draft.display());

@@ -31,7 +31,7 @@ use super::policy::preset::{Preset, PresetValues};
 use super::status::daemon::Daemon;
 use super::support::context::{self, CommandContext};
 use super::support::io::read_secret;
-use crate::book::Book;
+use crate::budget_ledger::BudgetLedger;
 use crate::data_dir::DataDir;
 use crate::policy::RosterTrust;
 
@@ -94,7 +94,7 @@ impl Setup {
             println_hint!("left to do, as `agency-node doctor` lists it:");
             print!("{}", report.to_text());
         }
-        if matches!(Daemon::of(&dir)?, Daemon::Runs(_)) {
+        if matches!(Daemon::probe(&dir)?, Daemon::Running(_)) {
             println!("the daemon is already running and applies these changes automatically");
         } else if self.no_serve {
             println_hint!("next: agency-node serve --data-dir {}", quoted(dir.path()));
@@ -114,7 +114,7 @@ impl Steps {
         let (mut has_dataset, mut has_policy) = (false, path.join("policy.toml").exists());
         let enrolled = DataDir::open(path).ok();
         if let Some(dir) = &enrolled {
-            has_dataset = !dir.storage_as_it_is().await?.datasets().await?.is_empty();
+            has_dataset = !dir.storage_unchecked().await?.datasets().await?.is_empty();
             has_policy = dir.path().join(dir.config()?.policy).exists();
         }
         let answers = &self.answers;
@@ -181,7 +181,7 @@ impl Steps {
     ) -> anyhow::Result<()> {
         let dataset = self.register_dataset(dir, part).await?;
         self.write_policy(dir).await?;
-        let context = CommandContext::quiet(dir).await?;
+        let context = CommandContext::load_quietly(dir).await?;
         // After an interruption the policy has the name that was typed.
         let named = context.policy.approval.stewards.keys();
         let has_steward = named.clone().any(|name| context.consent.is_registered(name));
@@ -219,7 +219,7 @@ impl Steps {
         part: PartArgs,
     ) -> anyhow::Result<Option<String>> {
         let Self { answers, terminal } = self;
-        let storage = dir.storage_as_it_is().await?;
+        let storage = dir.storage_unchecked().await?;
         let known = storage.datasets().await?;
         let existing =
             |text: &str| Path::new(text).canonicalize().with_context(|| format!("{text:?}"));
@@ -232,7 +232,7 @@ impl Steps {
             }
             (None, _) => {
                 if let Some(name) = &answers.dataset {
-                    return Ok(Some(context::registered(&known, name)?.name.clone()));
+                    return Ok(Some(context::find_dataset(&known, name)?.name.clone()));
                 }
                 return Ok(known.first().filter(|_| known.len() == 1).map(|row| row.name.clone()));
             }
@@ -247,13 +247,13 @@ impl Steps {
             (None, None, Some(terminal)) => {
                 terminal.ask("The dataset's name, the same at all agencies", stem, checked)?
             }
-            (None, None, None) => {
-                checked(stem).context("the file name is not a valid dataset name: give --dataset")?
-            }
+            (None, None, None) => checked(stem)
+                .context("the file name is not a valid dataset name: give --dataset")?,
         };
         if let Some(row) = known.iter().find(|row| row.name == name) {
-            let limit =
-                Book::replay(&storage.book().await?)?.status(&name).map(|status| status.limit);
+            let limit = BudgetLedger::replay(&storage.ledger_entries().await?)?
+                .status(&name)
+                .map(|status| status.limit);
             ensure!(
                 Path::new(&row.path) == path
                     && answers.epsilon_limit.is_none_or(|given| Some(given) == limit),
@@ -272,7 +272,7 @@ impl Steps {
                     "Its privacy budget: epsilon over all jobs, which can never be raised";
                 terminal.ask(question, &add::DEFAULT_EPSILON.to_string(), |answer| {
                     let limit = answer.parse().ok().context("a number, such as 4")?;
-                    add::terms(limit, add::DEFAULT_DELTA).map(|_| limit)
+                    add::budget_limit(limit, add::DEFAULT_DELTA).map(|_| limit)
                 })?
             }
             (None, None) => add::DEFAULT_EPSILON,
@@ -305,10 +305,10 @@ impl Steps {
             (None, None) => true,
         };
         self.answers.steward = steward::name(&self.answers, self.terminal)?;
-        let storage = dir.storage_as_it_is().await?;
+        let storage = dir.storage_unchecked().await?;
         let datasets: Vec<String> =
             storage.datasets().await?.into_iter().map(|row| row.name).collect();
-        let book = Book::replay(&storage.book().await?)?;
+        let book = BudgetLedger::replay(&storage.ledger_entries().await?)?;
         let limits = datasets.iter().filter_map(|name| Some(book.status(name)?.limit));
         let text = preset.policy(&PresetValues {
             datasets: &datasets,
@@ -322,7 +322,7 @@ impl Steps {
         let outcome =
             format!("the policy is the preset {}; researchers {shown} its limits", preset.name());
         println!("{}: {outcome}", path.display());
-        context::note_done(&storage, "setup", &outcome).await
+        context::audit_command(&storage, "setup", &outcome).await
     }
 
     async fn pin_roster(
@@ -331,7 +331,7 @@ impl Steps {
         given: Option<RosterFingerprint>,
     ) -> anyhow::Result<()> {
         loop {
-            let context = CommandContext::quiet(dir).await?;
+            let context = CommandContext::load_quietly(dir).await?;
             let fetched = CheckedRoster::fetch(dir, &context.config).await;
             if let Some(confirmed) = given {
                 return fetched?.pin(&context, confirmed).await;
@@ -353,7 +353,8 @@ impl Steps {
             if !answer.is_empty() {
                 // Agencies may have enrolled while the question was open.
                 let pin = async {
-                    let (confirmed, context) = (answer.parse()?, CommandContext::quiet(dir).await?);
+                    let (confirmed, context) =
+                        (answer.parse()?, CommandContext::load_quietly(dir).await?);
                     CheckedRoster::fetch(dir, &context.config).await?.pin(&context, confirmed).await
                 };
                 match pin.await {

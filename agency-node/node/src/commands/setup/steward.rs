@@ -67,7 +67,7 @@ pub(super) async fn register(
         }
         (None, None, None) => return Ok(()),
     };
-    steward::add(&CommandContext::quiet(dir).await?, name.to_owned(), key).await
+    steward::register_steward(&CommandContext::load_quietly(dir).await?, name.to_owned(), key).await
 }
 
 /// Creates the key file, or reads the one that an interrupted run has created.
@@ -87,7 +87,7 @@ fn key_in_file(
         path.display()
     );
     if path.exists() {
-        let file = KeyFile::look(path)?;
+        let file = KeyFile::inspect(path)?;
         ensure!(
             file.name == name,
             "{} holds the key of {}, not of {name}",
@@ -111,7 +111,7 @@ fn passphrase(
     terminal: Option<Terminal>,
 ) -> anyhow::Result<Option<Zeroizing<String>>> {
     if answers.no_passphrase || answers.passphrase_file.is_some() {
-        return Passphrase::from_file(answers.passphrase_file.clone()).read();
+        return Passphrase::from_file(answers.passphrase_file.clone()).parse_job();
     }
     let terminal =
         terminal.context("--steward-key needs --passphrase-file FILE or --no-passphrase")?;

@@ -15,14 +15,14 @@ pub(crate) enum Daemon {
     /// The daemon is not running. Another command may hold the directory's lock.
     Down(Option<String>),
     /// The daemon is running and reports this status.
-    Runs(DaemonStatus),
+    Running(DaemonStatus),
 }
 
 impl Daemon {
     /// Reads the lock and the status file.
-    pub(crate) fn of(dir: &DataDir) -> anyhow::Result<Self> {
+    pub(crate) fn probe(dir: &DataDir) -> anyhow::Result<Self> {
         Ok(match lock::held_by(dir.path())? {
-            Some(holder) if lock::is_daemon(&holder) => Self::Runs(
+            Some(holder) if lock::is_daemon(&holder) => Self::Running(
                 // If the daemon could not write its status file, the disk may be full, which this process can check.
                 DaemonStatus::read(dir.path()).unwrap_or_else(|| DaemonStatus {
                     problem: disk::problem(dir.path()),
@@ -34,20 +34,20 @@ impl Daemon {
     }
 
     /// Returns a one-line summary for the operator.
-    pub(crate) fn line(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         match self {
             Self::Down(None) => "the daemon is not running".to_owned(),
             Self::Down(Some(holder)) => format!("the daemon is not running; {holder} is using the data directory"),
-            Self::Runs(status) if status.connected => {
+            Self::Running(status) if status.connected => {
                 format!("the daemon is running; session with the aggregator since {}", status.since)
             }
             // The daemon is an older version, or could not write its status file.
-            Self::Runs(status) if status.since.is_empty() => match &status.problem {
+            Self::Running(status) if status.since.is_empty() => match &status.problem {
                 Some(problem) => format!("the daemon is running but paused: {problem}"),
                 None => "the daemon is running but has not reported whether it has a session; see its log"
                     .to_owned(),
             },
-            Self::Runs(DaemonStatus { since, problem, .. }) => format!(
+            Self::Running(DaemonStatus { since, problem, .. }) => format!(
                 "the daemon is running; no session with the aggregator since {since}: {}",
                 problem.as_deref().unwrap_or("it has just begun to connect")
             ),
@@ -58,17 +58,17 @@ impl Daemon {
     ///
     /// # Errors
     /// Describes the problem and its remedy.
-    pub(crate) fn verdict(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_health(&self) -> anyhow::Result<()> {
         match self {
             Self::Down(_) => bail!(
                 "{}: start it with `systemctl start agency-node` or `agency-node serve`",
-                self.line()
+                self.summary()
             ),
-            Self::Runs(DaemonStatus { connected: true, policy: None, .. }) => Ok(()),
-            Self::Runs(DaemonStatus { connected: true, policy: Some(problem), .. }) => {
+            Self::Running(DaemonStatus { connected: true, policy: None, .. }) => Ok(()),
+            Self::Running(DaemonStatus { connected: true, policy: Some(problem), .. }) => {
                 bail!("{problem}")
             }
-            Self::Runs(_) => bail!("{}", self.line()),
+            Self::Running(_) => bail!("{}", self.summary()),
         }
     }
 
@@ -76,7 +76,7 @@ impl Daemon {
     pub(crate) fn json(&self) -> serde_json::Value {
         let status = match self {
             Self::Down(_) => None,
-            Self::Runs(status) => Some(status),
+            Self::Running(status) => Some(status),
         };
         let connected = status.is_some_and(|status| status.connected);
         serde_json::json!({
@@ -93,9 +93,9 @@ impl Daemon {
 
 /// Reports by exit code whether the daemon is running and, unless `alive` is set, has a session.
 pub(crate) fn health(dir: &DataDir, alive: bool) -> anyhow::Result<()> {
-    match Daemon::of(dir)? {
-        Daemon::Runs(_) if alive => Ok(()),
-        daemon => daemon.verdict(),
+    match Daemon::probe(dir)? {
+        Daemon::Running(_) if alive => Ok(()),
+        daemon => daemon.check_health(),
     }
 }
 
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn only_a_daemon_with_a_session_is_healthy() {
-        let (_root, dir) = crate::fixtures::enrolled();
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
         assert!(health(&dir, true).unwrap_err().to_string().contains("is not running"));
         let command = dir.lock("dataset add").unwrap();
         let said = health(&dir, true).unwrap_err().to_string();
@@ -116,7 +116,7 @@ mod tests {
         let _daemon = dir.lock("serve").unwrap();
         health(&dir, true).unwrap();
         assert!(health(&dir, false).unwrap_err().to_string().contains("has not reported"));
-        let status_file = StatusFile::begin(dir.path());
+        let status_file = StatusFile::new(dir.path());
         status_file.offline("connection refused");
         assert!(health(&dir, false).unwrap_err().to_string().contains("connection refused"));
         status_file.connected();
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(health(&dir, false).unwrap_err().to_string(), "no policy at x");
         health(&dir, true).unwrap();
         status_file.policy(None);
-        let json = Daemon::of(&dir).unwrap().json();
+        let json = Daemon::probe(&dir).unwrap().json();
         assert!(json["running"] == true && json["connected"] == true, "{json}");
     }
 }

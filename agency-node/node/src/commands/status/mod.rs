@@ -5,7 +5,7 @@ mod overview;
 mod sections;
 mod waiting;
 
-use tributary_render::in_lines;
+use tributary_render::format_sections;
 use tributary_transport::NodeCredentials;
 use tributary_transport::pki::certificate;
 
@@ -16,25 +16,25 @@ use crate::data_dir::DataDir;
 use crate::state::disk;
 
 pub(crate) use self::overview::{DatasetState, Overview};
-pub(crate) use self::sections::this_node;
+pub(crate) use self::sections::node_section;
 
 /// Shows the daemon, identity, datasets, the job in progress and what waits.
 ///
 /// # Errors
 /// Also, after everything is shown, if the daemon does not run or has no session.
 pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
-    let daemon = Daemon::of(dir)?;
+    let daemon = Daemon::probe(dir)?;
     let config = dir.config()?;
     let storage = match dir.storage().await {
         Ok(storage) => storage,
         // The daemon's status is available without the database.
         Err(error) => {
-            println!("{}", if json { daemon.json().to_string() } else { daemon.line() });
+            println!("{}", if json { daemon.json().to_string() } else { daemon.summary() });
             return Err(disk::explain(dir.path(), error));
         }
     };
     let key = dir.identity()?.verifying_key();
-    let overview = Overview::of(dir, &config, &storage).await?;
+    let overview = Overview::load(dir, &config, &storage).await?;
     context::warn(overview.clock_problem.as_deref());
     if json {
         let data: Vec<_> = overview
@@ -42,7 +42,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             .iter()
             .map(|d| {
                 serde_json::json!({"name": d.row.name, "declared_records": d.row.declared_records,
-                    "budget": d.budget, "problem": d.problem, "beyond_declared": d.beyond,
+                    "budget": d.budget, "problem": d.problem, "beyond_declared": d.excess_rows,
                     "retired": d.retired, "withdrawn": d.withdrawn})
             })
             .collect();
@@ -52,25 +52,25 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "datasets": data,
             "job": overview.jobs.first().map(|job| &job.spec.name),
             "jobs": overview.jobs.iter().map(|job| &job.spec.name).collect::<Vec<_>>(),
-            "question": overview.questions.first().map(|job| &job.spec.name),
+            "question": overview.queries.first().map(|job| &job.spec.name),
             "requests_waiting": overview.for_steward(),
             "waiting": overview.requests,
-            "larger_models": crate::trainers::noted(dir.path()),
+            "larger_models": crate::trainers::recorded_device(dir.path()),
             "last_refusal": overview.refused, "record_conflicts": overview.contradictions,
-            "roster": overview.roster, "policy_problem": overview.no_policy,
+            "roster": overview.roster, "policy_problem": overview.policy_problem,
             "unlisted_datasets": overview.unlisted,
         });
         println!("{status}");
-        return daemon.verdict();
+        return daemon.check_health();
     }
-    let mut node = this_node(dir, &config, &daemon);
+    let mut node = node_section(dir, &config, &daemon);
     for problem in overview.problems() {
         // Each error in a file has its own line.
         let mut lines = problem.lines();
-        node = node.warn(lines.next()).say_all(lines);
+        node = node.warn(lines.next()).paragraphs(lines);
     }
-    print!("{node}\n{}", tributary_process::hints::spell(&in_lines(&overview.sections())));
-    daemon.verdict()
+    print!("{node}\n{}", tributary_process::hints::spell(&format_sections(&overview.sections())));
+    daemon.check_health()
 }
 
 fn certificate_json(dir: &DataDir, config: &Config) -> serde_json::Value {

@@ -5,8 +5,8 @@ use tributary_data::records::Extent;
 use tributary_job::Manifest;
 use tributary_ledger::Entry;
 
-use super::waiting::{self, Request};
-use crate::book::{Book, BudgetStatus};
+use super::waiting::{self, PendingRequest};
+use crate::budget_ledger::{BudgetLedger, BudgetStatus};
 use crate::commands::support::context::CommandContext;
 use crate::config::Config;
 use crate::data_dir::DataDir;
@@ -15,7 +15,7 @@ use crate::state::audit::Event;
 use crate::state::storage::{DatasetRow, Storage, WithdrawnRow};
 
 /// Number of recent audit events that are searched for the last refusal.
-const LOOK_BACK: u32 = 500;
+const REFUSAL_SEARCH_DEPTH: u32 = 500;
 
 /// The status of a node.
 pub(crate) struct Overview {
@@ -26,13 +26,13 @@ pub(crate) struct Overview {
     /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
     /// Queries in progress.
-    pub(crate) questions: Vec<Manifest>,
+    pub(crate) queries: Vec<Manifest>,
     /// Pending requests.
-    pub(crate) requests: Vec<Request>,
+    pub(crate) requests: Vec<PendingRequest>,
     /// The policy's `roster` setting.
     pub(crate) roster: Option<&'static str>,
     /// Why no policy can be used, if that is so.
-    pub(crate) no_policy: Option<String>,
+    pub(crate) policy_problem: Option<String>,
     /// The latest refusal in the audit log.
     pub(crate) refused: Option<String>,
     /// Conflicts between the aggregator's checkpoints of jobs in progress.
@@ -54,12 +54,12 @@ pub(crate) struct DatasetState {
     /// Why its file cannot be read, or does not fit its mapping, card or stored format any more.
     pub(crate) problem: Option<String>,
     /// A warning if the table had more rows than declared when the daemon last answered a query.
-    pub(crate) beyond: Option<String>,
+    pub(crate) excess_rows: Option<String>,
 }
 
 impl Overview {
     /// Reads the node's status.
-    pub(crate) async fn of(
+    pub(crate) async fn load(
         dir: &DataDir,
         config: &Config,
         storage: &Storage,
@@ -74,31 +74,32 @@ impl Overview {
             let newest = kept.into_iter().rev().find_map(|kept| kept.conflict);
             contradictions.extend(newest.map(|why| format!("job {}: {why}", job.spec.name)));
         }
-        let (questions, jobs) = manifests.into_iter().partition(|job| job.spec.is_question());
+        let (questions, jobs) = manifests.into_iter().partition(|job| job.spec.is_query());
         let refused = last_refusal(storage).await?;
         let policy = dir.policy(config);
         let roster = policy.as_ref().ok().map(|policy| policy.roster.name());
         let no_policy = policy.as_ref().err().map(|problem| format!("{problem:#}"));
         let listed = policy.as_ref().ok().map(|policy| policy.datasets.clone());
-        let (book, requests, clock_problem) = match policy {
+        let (ledger, requests, clock_problem) = match policy {
             Ok(policy) => {
-                let context = CommandContext::over(config.clone(), policy, storage.clone()).await?;
+                let context =
+                    CommandContext::from_parts(config.clone(), policy, storage.clone()).await?;
                 let requests = waiting::requests(&context, &hashes).await?;
-                (context.book, requests, context.clock_problem)
+                (context.ledger, requests, context.clock_problem)
             }
             // Without a policy nothing runs, regardless of decisions.
-            Err(_) => (Book::replay(&storage.book().await?)?, Vec::new(), None),
+            Err(_) => (BudgetLedger::replay(&storage.ledger_entries().await?)?, Vec::new(), None),
         };
-        let datasets = DatasetState::all(dir, storage, &book).await?;
+        let datasets = DatasetState::load_all(dir, storage, &ledger).await?;
         let unlisted = |dataset: &DatasetState| dataset.unlisted(listed.as_ref()?);
         Ok(Self {
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,
-            questions,
+            queries: questions,
             requests,
             roster,
-            no_policy,
+            policy_problem: no_policy,
             refused,
             contradictions,
             clock_problem,
@@ -124,28 +125,29 @@ impl DatasetState {
     }
 
     /// Returns the status of every registered dataset.
-    pub(crate) async fn all(
+    pub(crate) async fn load_all(
         dir: &DataDir,
         storage: &Storage,
-        book: &Book,
+        ledger: &BudgetLedger,
     ) -> anyhow::Result<Vec<Self>> {
         let (mut retired, withdrawn) = (storage.retired().await?, storage.withdrawn().await?);
-        let (noted, cards) = (declared::noted(dir.path()), storage.cards().await?);
+        let (noted, cards) = (declared::recorded_counts(dir.path()), storage.cards().await?);
         let state = |row: DatasetRow| {
             let withdrawn = withdrawn.get(&row.name).map(WithdrawnRow::since);
             let retired = retired.remove(&row.name);
             let rows = noted.get(&row.name).filter(|_| withdrawn.is_none() && retired.is_none());
             Self {
-                budget: book.status(&row.name),
-                beyond: rows
-                    .and_then(|rows| declared::beyond(&row.name, row.declared_records, *rows)),
+                budget: ledger.status(&row.name),
+                excess_rows: rows.and_then(|rows| {
+                    declared::excess_warning(&row.name, row.declared_records, *rows)
+                }),
                 retired,
                 // A withdrawn dataset's file may have been deleted.
                 problem: match &withdrawn {
                     Some(_) => None,
                     None => header::unreadable(&row).or_else(|| {
                         let card = cards.get(&row.name).map(String::as_str);
-                        header::problem(&row, card).or_else(|| {
+                        header::column_problem(&row, card).or_else(|| {
                             let changes = row.records().ok()?.format_changes(Extent::Quick);
                             format_changes::warning(&row.name, &changes.changed)
                         })
@@ -161,7 +163,7 @@ impl DatasetState {
 
 /// Describes the latest refusal in the audit log.
 async fn last_refusal(storage: &Storage) -> anyhow::Result<Option<String>> {
-    for line in storage.audit_tail(LOOK_BACK).await?.iter().rev() {
+    for line in storage.audit_tail(REFUSAL_SEARCH_DEPTH).await?.iter().rev() {
         let entry: Entry = serde_json::from_str(line)?;
         if let Ok(Event::JobRefused { job, code, why }) = Event::from_body(&entry.body) {
             let job = job.get(..12).unwrap_or(&job).to_owned();
@@ -174,7 +176,7 @@ async fn last_refusal(storage: &Storage) -> anyhow::Result<Option<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::Record;
+    use crate::engine::StateChange;
     use crate::fixtures::steward::waiting;
     use crate::state::storage::Durable as _;
 
@@ -183,17 +185,17 @@ mod tests {
         let (_root, dir, job) = waiting().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
         let manifest = storage.requests().await.unwrap().remove(0).manifest;
-        let accepted = Record::Accepted { entry: None, job: job.clone(), manifest };
+        let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
         storage.persist(&accepted).await.unwrap();
         for (length, conflict) in [(3, Some("rewritten".to_owned())), (4, None)] {
             let (job, head, signature) = (job.clone(), [9; 32], [0; 64]);
-            let checkpoint = Record::Checkpoint { job, length, head, signature, conflict };
+            let checkpoint = StateChange::Checkpoint { job, length, head, signature, conflict };
             storage.persist(&checkpoint).await.unwrap();
         }
-        let shown = async || Overview::of(&dir, &config, &storage).await.unwrap().contradictions;
+        let shown = async || Overview::load(&dir, &config, &storage).await.unwrap().contradictions;
         assert_eq!(shown().await, ["job toy: rewritten"]);
         let outcome = "completed".to_owned();
-        let ended = Record::Ended { entry: None, job, outcome, keeps: false };
+        let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };
         storage.persist(&ended).await.unwrap();
         assert!(shown().await.is_empty());
     }
@@ -202,11 +204,12 @@ mod tests {
     async fn a_table_that_has_outgrown_its_declared_number_is_shown_until_that_is_mended() {
         let (_root, dir, _) = waiting().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
-        let shown =
-            async || Overview::of(&dir, &config, &storage).await.unwrap().datasets.remove(0).beyond;
+        let shown = async || {
+            Overview::load(&dir, &config, &storage).await.unwrap().datasets.remove(0).excess_rows
+        };
         for (rows, declared, is_shown) in [(10, 10, false), (12, 10, true), (12, 20, false)] {
             let row = storage.datasets().await.unwrap().remove(0);
-            declared::Watch::of(dir.path(), &row).found(rows);
+            declared::RowCountWatch::new(dir.path(), &row).record_count(rows);
             let event = Event::Operator {
                 command: "test".into(),
                 outcome: String::new(),

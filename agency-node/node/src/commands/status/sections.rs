@@ -7,38 +7,38 @@ use tributary_transport::NodeCredentials;
 use tributary_transport::pki::certificate;
 
 use super::overview::{DatasetState, Overview};
-use super::waiting::Request;
+use super::waiting::PendingRequest;
 use crate::commands::status::daemon::Daemon;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::trainers;
 
 /// Renders the node's identity and the daemon's status, without using the database.
-pub(crate) fn this_node(dir: &DataDir, config: &Config, daemon: &Daemon) -> Section {
+pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> Section {
     let waits = match daemon {
-        Daemon::Runs(status) => status.waits.as_ref(),
+        Daemon::Running(status) => status.waits.as_ref(),
         Daemon::Down(_) => None,
     };
     let own = dir.identity().ok().map(|identity| identity.verifying_key());
     let pinned = VerifyingKey::from_hex(&config.aggregator_key).ok();
-    let trained = trainers::noted(dir.path());
+    let trained = trainers::recorded_device(dir.path());
     Section::new("This node")
-        .about(&format!("agency {} at {}", config.agency, config.aggregator))
-        .say(daemon.line())
-        .say_all(waits.map(|waits| format!("waits: {waits}")))
-        .say_all(own.map(|key| format!("signing key {}", key.fingerprint())))
-        .say_all(pinned.map(|key| format!("aggregator's signing key {}", key.fingerprint())))
-        .say(certificate_line(dir, config))
-        .say_all(trained.map(|trained| format!("larger models are trained {trained}")))
+        .with_subject(&format!("agency {} at {}", config.agency, config.aggregator))
+        .paragraph(daemon.summary())
+        .paragraphs(waits.map(|waits| format!("waits: {waits}")))
+        .paragraphs(own.map(|key| format!("signing key {}", key.fingerprint())))
+        .paragraphs(pinned.map(|key| format!("aggregator's signing key {}", key.fingerprint())))
+        .paragraph(certificate_line(dir, config))
+        .paragraphs(trained.map(|trained| format!("larger models are trained {trained}")))
 }
 
 impl Overview {
     /// Returns the problems that need the operator's attention.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let no_policy = self.no_policy.iter().map(|why| format!("no job can run here: {why}"));
+        let no_policy = self.policy_problem.iter().map(|why| format!("no job can run here: {why}"));
         let mut all: Vec<String> = no_policy.chain(self.contradictions.clone()).collect();
         all.extend(self.unlisted.iter().cloned());
-        for DatasetState { row, problem, beyond, .. } in &self.datasets {
+        for DatasetState { row, problem, excess_rows: beyond, .. } in &self.datasets {
             let problems = problem.iter().chain(beyond);
             all.extend(problems.map(|problem| format!("dataset {}: {problem}", row.name)));
         }
@@ -47,7 +47,7 @@ impl Overview {
 
     /// Renders the pending requests, running jobs and spent budgets.
     pub(crate) fn sections(&self) -> [Section; 3] {
-        [self.waiting(), self.running(), self.spent()]
+        [self.pending_section(), self.running_section(), self.budget_section()]
     }
 
     /// Jobs and studies that wait for a data steward, by name.
@@ -55,38 +55,44 @@ impl Overview {
         self.requests.iter().filter(|r| r.for_steward).map(ToString::to_string).collect()
     }
 
-    fn waiting(&self) -> Section {
-        let row = |request: &Request| {
+    fn pending_section(&self) -> Section {
+        let row = |request: &PendingRequest| {
             let kind =
                 if request.kind == "job" { String::new() } else { format!("{}: ", request.kind) };
-            let Request { name, job, dataset, why, .. } = request;
+            let PendingRequest { name, job, dataset, why, .. } = request;
             let name = Text::link(&format!("{kind}{name}"), format!("/requests/{job}"));
             [name, job.get(..12).unwrap_or(job).into(), dataset.into(), why.into()]
         };
-        let table = Table::of_words("Pending requests", ["request", "hash", "on", "waits"]);
+        let table = Table::new_text("Pending requests", ["request", "hash", "on", "waits"]);
         let for_steward = match self.for_steward().as_slice() {
             [] => "no job waits for a data steward".to_owned(),
             all => format!("waiting for a data steward: {}", all.join(", ")),
         };
-        Section::new("Waiting").say(for_steward).table(table.rows(self.requests.iter().map(row)))
+        Section::new("Waiting")
+            .paragraph(for_steward)
+            .table(table.rows(self.requests.iter().map(row)))
     }
 
-    fn running(&self) -> Section {
+    fn running_section(&self) -> Section {
         let job = |job: &Manifest| {
             let address = job.hash().map(|hash| format!("/requests/{hash}")).unwrap_or_default();
             Text::link(&format!("in job {}: {}", job.spec.name, job.spec.purpose()), address)
         };
         Section::new("Running")
-            .say_all(self.jobs.is_empty().then_some("no job is in progress"))
-            .say_all(self.jobs.iter().chain(&self.questions).map(job))
-            .say_all(self.roster.map(|word| format!("keys of other agencies: roster = {word:?}")))
-            .say_all(self.refused.iter().map(|refused| format!("last refusal: {refused}")))
+            .paragraphs(self.jobs.is_empty().then_some("no job is in progress"))
+            .paragraphs(self.jobs.iter().chain(&self.queries).map(job))
+            .paragraphs(
+                self.roster.map(|word| format!("keys of other agencies: roster = {word:?}")),
+            )
+            .paragraphs(self.refused.iter().map(|refused| format!("last refusal: {refused}")))
     }
 
-    fn spent(&self) -> Section {
+    fn budget_section(&self) -> Section {
         let line = |DatasetState { row, budget, withdrawn, retired, .. }: &DatasetState| {
             let spent = match budget {
-                Some(s) if s.unprotected => "no bound: exact sums were released (mode none)".to_owned(),
+                Some(s) if s.unprotected => {
+                    "no bound: exact sums were released (mode none)".to_owned()
+                }
                 Some(s) => format!("epsilon {:.3} committed of {}", s.committed, s.limit),
                 None => "no budget".to_owned(),
             };
@@ -100,10 +106,14 @@ impl Overview {
                 row.name, row.declared_records
             )
         };
-        let none = || Text::marked("No dataset is registered: `agency-node dataset add` registers one.");
+        let none = || {
+            Text::from_markdown(
+                "No dataset is registered: `agency-node dataset add` registers one.",
+            )
+        };
         Section::new("Budget spent")
-            .say_all(self.datasets.is_empty().then(none))
-            .say_all(self.datasets.iter().map(line))
+            .paragraphs(self.datasets.is_empty().then(none))
+            .paragraphs(self.datasets.iter().map(line))
     }
 }
 
@@ -114,7 +124,9 @@ fn certificate_line(dir: &DataDir, config: &Config) -> String {
         let (end, due) = (certificate::utc(end), certificate::utc(credentials.renewal_due()?));
         let renewal = match (&config.tls, credentials.not_after()? < std::time::SystemTime::now()) {
             (Some(_), _) => "renewed by the agency's own authority".to_owned(),
-            (None, true) => "EXPIRED: run `agency-node renew --token-file` with a new token".to_owned(),
+            (None, true) => {
+                "EXPIRED: run `agency-node renew --token-file` with a new token".to_owned()
+            }
             (None, false) => format!("renewal due {due}"),
         };
         anyhow::Ok(format!("certificate {serial} until {end}; {renewal}"))
@@ -124,7 +136,7 @@ fn certificate_line(dir: &DataDir, config: &Config) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tributary_render::in_lines;
+    use tributary_render::format_sections;
 
     use super::*;
     use crate::fixtures::steward::waiting;
@@ -133,12 +145,14 @@ mod tests {
     async fn what_waits_what_is_spent_and_a_missing_table_are_told() {
         let (root, dir, job) = waiting().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
-        let overview = Overview::of(&dir, &config, &storage).await.unwrap();
-        let text = in_lines(&overview.sections());
+        let overview = Overview::load(&dir, &config, &storage).await.unwrap();
+        let text = format_sections(&overview.sections());
         let waits = format!("waiting for a data steward: toy ({})", &job[..12]);
-        for words in
-            [&waits, "no job is in progress", "dataset d: 10 records declared, epsilon 0.000 committed"]
-        {
+        for words in [
+            &waits,
+            "no job is in progress",
+            "dataset d: 10 records declared, epsilon 0.000 committed",
+        ] {
             assert!(text.contains(words), "{words}: {text}");
         }
         assert!(overview.problems().is_empty(), "{:?}", overview.problems());
@@ -146,7 +160,7 @@ mod tests {
             overview.datasets[0].unlisted(&["other".into()]).unwrap().contains("does not list")
         );
         std::fs::remove_file(root.path().join("t.csv")).unwrap();
-        let problems = Overview::of(&dir, &config, &storage).await.unwrap().problems();
+        let problems = Overview::load(&dir, &config, &storage).await.unwrap().problems();
         assert!(matches!(&problems[..], [one] if one.starts_with("dataset d: ")), "{problems:?}");
     }
 }

@@ -8,12 +8,12 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::commands::requests::studies::{self, OfferedStudy};
 use crate::commands::support::context::CommandContext;
-use crate::consent::{RequestRow, Standing, Verdict};
+use crate::consent::{RequestRow, StudyStatus, Verdict};
 use crate::policy::hours;
 
 /// A job or a study that waits.
 #[derive(Debug, Serialize)]
-pub(crate) struct Request {
+pub(crate) struct PendingRequest {
     /// `job`, `study` or `project`.
     pub(crate) kind: &'static str,
     /// Its hash, hex.
@@ -27,7 +27,7 @@ pub(crate) struct Request {
     pub(crate) why: String,
 }
 
-impl fmt::Display for Request {
+impl fmt::Display for PendingRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = if self.kind == "job" { String::new() } else { format!("{} ", self.kind) };
         write!(f, "{what}{} ({})", self.name, self.job.get(..12).unwrap_or(&self.job))
@@ -38,7 +38,7 @@ impl fmt::Display for Request {
 pub(super) async fn requests(
     context: &CommandContext,
     open: &[String],
-) -> anyhow::Result<Vec<Request>> {
+) -> anyhow::Result<Vec<PendingRequest>> {
     let all = context.storage.requests().await?;
     // Validating an approval may read the whole dataset, so use the daemon's result.
     let asked = context.storage.waiting_for_steward().await?;
@@ -47,22 +47,26 @@ pub(super) async fn requests(
     let is_open = |study: &OfferedStudy| {
         !context.consent.decisions.contains_key(&study.hash) || asked.contains(&study.hash)
     };
-    let studies = studies::all(context).await?.into_iter().filter(is_open);
+    let studies = studies::load_all(context).await?.into_iter().filter(is_open);
     let studies = studies.filter_map(|study| waiting_study(context, study));
-    Ok(waits.filter_map(|request| waiting(context, request, &asked)).chain(studies).collect())
+    Ok(waits.filter_map(|request| waiting_job(context, request, &asked)).chain(studies).collect())
 }
 
 /// Returns a study as a pending request, or `None` if it needs no decision.
-fn waiting_study(context: &CommandContext, offered: OfferedStudy) -> Option<Request> {
-    let Standing::Waits(why) = offered.standing(context, &context.consent) else { return None };
+fn waiting_study(context: &CommandContext, offered: OfferedStudy) -> Option<PendingRequest> {
+    let StudyStatus::Pending(why) = offered.status(context, &context.consent) else { return None };
     let OfferedStudy { hash: job, first_seen, study } = offered;
-    let (kind, name, dataset) = (study.word(), study.title, study.dataset);
-    Some(Request { kind, job, name, dataset, first_seen, for_steward: true, why })
+    let (kind, name, dataset) = (study.noun(), study.title, study.dataset);
+    Some(PendingRequest { kind, job, name, dataset, first_seen, for_steward: true, why })
 }
 
 /// Returns a job as a pending request, or `None` if it was refused. `asked` lists the jobs that need a data steward.
-fn waiting(context: &CommandContext, request: RequestRow, asked: &[String]) -> Option<Request> {
-    let (read, is_asked) = (context.read(&request), asked.contains(&request.job));
+fn waiting_job(
+    context: &CommandContext,
+    request: RequestRow,
+    asked: &[String],
+) -> Option<PendingRequest> {
+    let (read, is_asked) = (context.parse_job(&request), asked.contains(&request.job));
     if context.consent.refusal(&request.job).is_some() {
         return None;
     }
@@ -71,26 +75,26 @@ fn waiting(context: &CommandContext, request: RequestRow, asked: &[String]) -> O
         (_, Err(problem)) => (false, format!("{problem:#}")),
         (true, Ok(_)) if !is_asked => (false, next_offer(context, "approved")),
         (_, Ok(job)) => match context.verdict(job, &context.consent) {
-            Verdict::Waits(why) => (true, why),
+            Verdict::Pending(why) => (true, why),
             Verdict::Unreadable(why) => (false, why),
             Verdict::Granted(grounds) => (false, next_offer(context, &grounds.to_string())),
             Verdict::Refused(_)
             | Verdict::Excluded(_)
             | Verdict::NotCovered(_)
-            | Verdict::Outside(_)
-            | Verdict::Concealed(_) => return None,
+            | Verdict::OutsideProject(_)
+            | Verdict::HiddenColumn(_) => return None,
         },
     };
     let named = read.map(|job| (job.spec().name.clone(), job.spec().dataset.clone()));
     let (name, dataset) = named.unwrap_or_else(|_| ("a job".to_owned(), String::new()));
     let (job, first_seen) = (request.job, request.first_seen);
-    Some(Request { kind: "job", job, name, dataset, first_seen, for_steward, why })
+    Some(PendingRequest { kind: "job", job, name, dataset, first_seen, for_steward, why })
 }
 
 /// Describes when an approved job will start.
 fn next_offer(context: &CommandContext, word: &str) -> String {
     let windows = &context.policy.hours;
-    let Some(now) = context.now.time().filter(|now| !hours::open(windows, *now)) else {
+    let Some(now) = context.now.time().filter(|now| !hours::is_permitted(windows, *now)) else {
         return format!("{word}; it begins when the aggregator offers it again");
     };
     let next = hours::next_opening(windows, now).and_then(|next| next.format(&Rfc3339).ok());
@@ -102,13 +106,13 @@ mod tests {
     use time::Duration;
 
     use super::*;
-    use crate::commands::requests::approval::Approving;
+    use crate::commands::requests::approval::ApprovalTerms;
     use crate::commands::requests::decide::approve;
     use crate::data_dir::DataDir;
     use crate::fixtures::steward::{offer, register, waiting};
 
     async fn waiting_studies(dir: &DataDir) -> Vec<String> {
-        let context = CommandContext::of(dir.clone()).await.unwrap();
+        let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         let all = requests(&context, &[]).await.unwrap().into_iter();
         all.filter(|request| request.kind == "study").map(|request| request.why).collect()
     }
@@ -116,12 +120,12 @@ mod tests {
     #[tokio::test]
     async fn a_job_in_progress_whose_approval_has_ended_waits_for_a_steward_again() {
         let (root, dir, job) = waiting().await;
-        let jane = register(&CommandContext::of(dir.clone()).await.unwrap(), "jane").await;
-        let context = CommandContext::of(dir.clone()).await.unwrap();
+        let jane = register(&CommandContext::from_dir(dir.clone()).await.unwrap(), "jane").await;
+        let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         approve(&context, &job, &jane, Duration::days(30), None).await.unwrap();
         let open = [job.clone()];
         let waits = async || {
-            let context = CommandContext::of(dir.clone()).await.unwrap();
+            let context = CommandContext::from_dir(dir.clone()).await.unwrap();
             requests(&context, &open).await.unwrap()
         };
         assert!(waits().await.is_empty(), "it runs");
@@ -139,11 +143,16 @@ mod tests {
         let (root, dir, _) = waiting().await;
         let hash = offer(&dir, |_| {}).await;
         assert_eq!(waiting_studies(&dir).await.len(), 1);
-        let jane = register(&CommandContext::of(dir.clone()).await.unwrap(), "jane").await;
-        let context = CommandContext::of(dir.clone()).await.unwrap();
+        let jane = register(&CommandContext::from_dir(dir.clone()).await.unwrap(), "jane").await;
+        let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         let study = studies::find(&context, &hash).await.unwrap().unwrap();
         let expires = Duration::days(30);
-        let terms = Approving { expires, any_version: false, own_networks: false, seen: None };
+        let terms = ApprovalTerms {
+            expires,
+            any_version: false,
+            own_networks: false,
+            expected_version: None,
+        };
         studies::approve(&context, &study, &jane, terms).await.unwrap();
         assert!(waiting_studies(&dir).await.is_empty());
         std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();

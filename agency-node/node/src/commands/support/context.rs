@@ -12,17 +12,17 @@ use tributary_secagg::VerifyingKey;
 use zeroize::Zeroizing;
 
 use super::io::read_secret;
-use crate::book::Book;
-use crate::commands::Dir;
+use crate::budget_ledger::BudgetLedger;
+use crate::commands::DataDirArg;
 use crate::config::Config;
 use crate::consent::VersionError;
-use crate::consent::brief::{Brief, Sources};
-use crate::consent::studies::card_of;
-use crate::consent::unseen::with_made;
-use crate::consent::{Case, Consent, Decision, RequestRow, Requester, Verdict, judge};
+use crate::consent::brief::{BriefInputs, JobBrief};
+use crate::consent::columns::with_derived_columns;
+use crate::consent::studies::read_card;
+use crate::consent::{Consent, Decision, JobCase, RequestRow, Requester, Verdict, judge};
 use crate::data_dir::DataDir;
 use crate::datasets::records::Records;
-use crate::datasets::version::Versions;
+use crate::datasets::version::VersionTracker;
 use crate::engine::{Now, job_cost};
 use crate::policy::Policy;
 use crate::state::audit::{self, Event};
@@ -30,7 +30,7 @@ use crate::state::clock::Clock;
 use crate::state::storage::{Change, DatasetRow, Storage};
 
 /// Minimum length of a hash prefix that identifies a job or study.
-pub const LEAST_PREFIX: usize = 6;
+pub const MIN_HASH_PREFIX: usize = 6;
 
 /// The option that supplies a key file's passphrase.
 #[derive(Debug, Default, clap::Args)]
@@ -48,7 +48,7 @@ impl Passphrase {
     }
 
     /// The passphrase, if one is given.
-    pub fn read(&self) -> anyhow::Result<Option<Zeroizing<String>>> {
+    pub fn parse_job(&self) -> anyhow::Result<Option<Zeroizing<String>>> {
         let Some(path) = &self.passphrase_file else { return Ok(None) };
         let text = read_secret(path, "passphrase")?;
         let line = text.lines().next().unwrap_or_default();
@@ -64,7 +64,7 @@ pub struct CommandContext {
     pub storage: Storage,
     pub consent: Consent,
     pub datasets: Vec<DatasetRow>,
-    pub book: Book,
+    pub ledger: BudgetLedger,
     pub now: Now,
     /// The problem with the system clock and its remedy, if any.
     pub clock_problem: Option<String>,
@@ -81,32 +81,36 @@ pub struct CommandContext {
 
 impl CommandContext {
     /// Loads the node's state.
-    pub async fn open(dir: &Dir) -> anyhow::Result<Self> {
-        Self::of(dir.open()?).await
+    pub async fn open(dir: &DataDirArg) -> anyhow::Result<Self> {
+        Self::from_dir(dir.open()?).await
     }
 
     /// Like [`CommandContext::open`], for a directory that is already open.
-    pub async fn of(dir: DataDir) -> anyhow::Result<Self> {
-        let context = Self::quiet(&dir).await?;
+    pub async fn from_dir(dir: DataDir) -> anyhow::Result<Self> {
+        let context = Self::load_quietly(&dir).await?;
         warn(context.clock_problem.as_deref());
         Ok(context)
     }
 
     /// Loads the node's state without printing warnings.
-    pub async fn quiet(dir: &DataDir) -> anyhow::Result<Self> {
+    pub async fn load_quietly(dir: &DataDir) -> anyhow::Result<Self> {
         let config = dir.config()?;
         let policy = dir.policy(&config)?;
         // Skip the head check, because a running daemon may be writing the ledger.
-        Self::over(config, policy, dir.storage_as_it_is().await?).await
+        Self::from_parts(config, policy, dir.storage_unchecked().await?).await
     }
 
-    /// Like [`CommandContext::quiet`], from parts that are already loaded.
-    pub async fn over(config: Config, policy: Policy, storage: Storage) -> anyhow::Result<Self> {
+    /// Like [`CommandContext::load_quietly`], from parts that are already loaded.
+    pub async fn from_parts(
+        config: Config,
+        policy: Policy,
+        storage: Storage,
+    ) -> anyhow::Result<Self> {
         let (now, clock_problem) = read_clock(&storage).await?;
         Ok(Self {
             consent: storage.consent().await?,
             datasets: storage.datasets().await?,
-            book: Book::replay(&storage.book().await?)?,
+            ledger: BudgetLedger::replay(&storage.ledger_entries().await?)?,
             now,
             clock_problem,
             cards: storage.cards().await?,
@@ -123,8 +127,8 @@ impl CommandContext {
     /// Finds the unique request with this hash prefix.
     pub async fn request(&self, prefix: &str) -> anyhow::Result<RequestRow> {
         ensure!(
-            prefix.len() >= LEAST_PREFIX,
-            "give at least {LEAST_PREFIX} characters of the hash"
+            prefix.len() >= MIN_HASH_PREFIX,
+            "give at least {MIN_HASH_PREFIX} characters of the hash"
         );
         let mut all = self.storage.requests().await?;
         all.extend(self.storage.earlier_jobs(prefix).await?);
@@ -141,7 +145,7 @@ impl CommandContext {
     }
 
     /// The job of a request.
-    pub fn read(&self, request: &RequestRow) -> anyhow::Result<Job> {
+    pub fn parse_job(&self, request: &RequestRow) -> anyhow::Result<Job> {
         let unreadable = || format!("the manifest of job {} cannot be read", request.job);
         let job = Job::from_canonical(&request.manifest).with_context(unreadable)?;
         ensure!(
@@ -157,7 +161,7 @@ impl CommandContext {
         let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
         let version = versions.entry(dataset.to_owned());
         version
-            .or_insert_with(|| Versions::of(row, &self.salt).now())
+            .or_insert_with(|| VersionTracker::for_dataset(row, &self.salt).current())
             .clone()
             .map_err(VersionError::Unreadable)
     }
@@ -172,45 +176,45 @@ impl CommandContext {
     }
 
     fn row(&self, dataset: &str) -> Result<&DatasetRow, String> {
-        registered(&self.datasets, dataset).map_err(|error| error.to_string())
+        find_dataset(&self.datasets, dataset).map_err(|error| error.to_string())
     }
 
     /// Returns the verdict that the node would reach now under the given consent state.
     pub fn verdict(&self, job: &Job, consent: &Consent) -> Verdict {
-        self.with_case(job, |case| judge(&self.policy, consent, case))
+        self.with_case(job, |case| judge_job(&self.policy, consent, case))
     }
 
     /// Calls `judges` with a job's current facts.
-    pub fn with_case<T>(&self, job: &Job, judges: impl FnOnce(&Case<'_>) -> T) -> T {
+    pub fn with_case<T>(&self, job: &Job, judges: impl FnOnce(&JobCase<'_>) -> T) -> T {
         let (spec, plan) = (job.spec(), job.plan());
         let version = || self.version(&spec.dataset);
         let hash = job.hash().to_string();
         let year = || {
             let cost = job_cost(job).ok()??;
-            self.book.year_with_new(&spec.dataset, &hash, &cost, self.now.time())
+            self.ledger.yearly_epsilon_with_job(&spec.dataset, &hash, &cost, self.now.time())
         };
-        let of_study = |key: &str| {
+        let study_epsilon = |key: &str| {
             let cost = job_cost(job).ok()??;
-            self.book.study_with_new(&spec.dataset, key, &hash, &cost)
+            self.ledger.study_epsilon_with_job(&spec.dataset, key, &hash, &cost)
         };
-        let case = Case {
+        let case = JobCase {
             agency: &self.config.agency,
             job: &hash,
             spec,
             releases: &plan.kinds(),
             epsilon: plan.epsilon().map_or(Some(f64::INFINITY), |e| e.map(|e| e.epsilon)),
             rounds: plan.rounds,
-            year: &year,
+            yearly_epsilon: &year,
             now: self.now.time(),
             dataset_version: &version,
-            card: &|| card_of(&self.cards, &spec.dataset),
-            of_study: &of_study,
+            card: &|| read_card(&self.cards, &spec.dataset),
+            study_epsilon: &study_epsilon,
         };
         judges(&case)
     }
 
     /// Builds a job's brief.
-    pub fn brief(&self, job: &Job) -> Brief {
+    pub fn brief(&self, job: &Job) -> JobBrief {
         self.brief_with(job, self.rows(&job.spec().dataset))
     }
 
@@ -220,22 +224,25 @@ impl CommandContext {
     }
 
     /// Like [`CommandContext::brief`], for a caller that has already counted the rows.
-    pub fn brief_with(&self, job: &Job, rows: Option<u64>) -> Brief {
+    pub fn brief_with(&self, job: &Job, rows: Option<u64>) -> JobBrief {
         let dataset = &job.spec().dataset;
-        let sources = Sources {
+        let sources = BriefInputs {
             agency: &self.config.agency,
             aggregator: self.aggregator(),
             policy: &self.policy,
-            book: &self.book,
+            ledger: &self.ledger,
             consent: &self.consent,
             version: self.version(dataset),
             rows,
             now: self.now.time(),
-            card: with_made(card_of(&self.cards, dataset), self.consent.made.get(dataset)),
+            card: with_derived_columns(
+                read_card(&self.cards, dataset),
+                self.consent.derived_columns.get(dataset),
+            ),
             approvals: self.with_case(job, |case| case.approvals(&self.policy, &self.consent)),
         };
         let requester = self.requesters.get(&job.hash().to_string()).cloned();
-        Brief { requester, ..Brief::of(job, &sources) }
+        JobBrief { requester, ..JobBrief::new(job, &sources) }
     }
 
     /// The aggregator's address and the fingerprint of its pinned key.
@@ -279,7 +286,7 @@ pub async fn now(storage: &Storage) -> anyhow::Result<Now> {
 /// Returns the node's time and any problem with the system clock.
 pub async fn read_clock(storage: &Storage) -> anyhow::Result<(Now, Option<String>)> {
     let mut clock = Clock::new(storage.highest_time().await?.as_deref());
-    let problem = clock.complaint();
+    let problem = clock.warning();
     Ok((clock.now(), problem))
 }
 
@@ -291,31 +298,35 @@ pub fn warn(problem: Option<&str>) {
 }
 
 /// Records a gap in an audit log that was truncated by restoring an older state, so that it can continue.
-pub async fn go_on_with_record(storage: &Storage) -> anyhow::Result<()> {
+pub async fn continue_audit_log(storage: &Storage) -> anyhow::Result<()> {
     if storage.check_audit().await.is_err() {
         let at = now(storage).await?.0;
-        storage.record_gap(&at, "an older state was put back", &audit::operator()).await?;
+        storage.record_gap(&at, "an older state was put back", &audit::describe_account()).await?;
     }
     Ok(())
 }
 
 /// Builds the audit event of an operator's command.
-pub fn done(command: &str, outcome: impl Into<String>) -> Event {
-    Event::Operator { command: command.to_owned(), outcome: outcome.into(), by: audit::operator() }
+pub fn command_event(command: &str, outcome: impl Into<String>) -> Event {
+    Event::Operator {
+        command: command.to_owned(),
+        outcome: outcome.into(),
+        by: audit::describe_account(),
+    }
 }
 
 /// Writes an audit event at the node's current time.
-pub async fn note(storage: &Storage, event: &Event) -> anyhow::Result<()> {
+pub async fn record_event(storage: &Storage, event: &Event) -> anyhow::Result<()> {
     Ok(storage.record(&now(storage).await?.0, event, Change::None).await?)
 }
 
 /// Writes the audit event for a command and its outcome.
-pub async fn note_done(storage: &Storage, command: &str, outcome: &str) -> anyhow::Result<()> {
-    note(storage, &done(command, outcome)).await
+pub async fn audit_command(storage: &Storage, command: &str, outcome: &str) -> anyhow::Result<()> {
+    record_event(storage, &command_event(command, outcome)).await
 }
 
 /// Stores a denial, revocation or withdrawal together with its audit event.
-pub async fn record_no(
+pub async fn store_refusal(
     storage: &Storage,
     hash: &str,
     is_study: bool,
@@ -340,14 +351,14 @@ pub async fn record_no(
 }
 
 /// Validates a reason's length and replaces its control characters, for the audit log.
-pub fn checked_reason(reason: &str, most: usize) -> anyhow::Result<String> {
-    let fits = !reason.trim().is_empty() && reason.chars().count() <= most;
-    ensure!(fits, "--reason: 1 to {most} characters");
+pub fn checked_reason(reason: &str, max_chars: usize) -> anyhow::Result<String> {
+    let fits = !reason.trim().is_empty() && reason.chars().count() <= max_chars;
+    ensure!(fits, "--reason: 1 to {max_chars} characters");
     Ok(reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect())
 }
 
 /// The dataset of this name.
-pub fn registered<'a>(datasets: &'a [DatasetRow], name: &str) -> anyhow::Result<&'a DatasetRow> {
+pub fn find_dataset<'a>(datasets: &'a [DatasetRow], name: &str) -> anyhow::Result<&'a DatasetRow> {
     let found = datasets.iter().find(|row| row.name == name);
     found
         .with_context(|| format!("no dataset {name} is registered; see `agency-node dataset list`"))

@@ -75,8 +75,8 @@ fn an_image_that_cannot_be_read_is_named_with_its_cause() {
     let kind = Kind::parse("pictures").unwrap();
     let records = Records::new(dir.path().to_owned(), kind, Some(mapping)).unwrap();
     let found = records.survey().unwrap();
-    assert_eq!(found.files, [("b/3.png".to_owned(), "is neither PNG nor JPEG")]);
-    assert_eq!(records.check_after(found.rows, 0).unwrap(), 3, "the others count");
+    assert_eq!(found.bad_files, [("b/3.png".to_owned(), "is neither PNG nor JPEG")]);
+    assert_eq!(records.check_with_row_count(found.rows, 0).unwrap(), 3, "the others count");
     let points = FeatureSpec::Block { prefix: "p".into(), count: 1, min: 0.0, max: 255.0 };
     let spec = DataSpec::new(LabelSpec::binary("label", "a", "b"), vec![points]);
     let report = records.report(&spec).unwrap();

@@ -6,41 +6,42 @@ use axum::Extension;
 use maud::{Markup, PreEscaped, html};
 use time::{Date, OffsetDateTime};
 use tributary_job::Manifest;
-use tributary_render::levels::{self, Level};
+use tributary_render::budget_history::{self, DailyBudget};
 use tributary_render::{Table, Text, facts, scrolling};
 
-use super::{Answer, Here, at_once};
-use crate::book::{Book, BudgetStatus, DatasetBook, Day, JobPart};
-use crate::commands::budget::book::remarks;
+use super::{PageResult, VisitContext, run_blocking};
+use crate::budget_ledger::{BudgetAccount, BudgetLedger, BudgetStatus, DailyBalance, JobSpending};
+use crate::commands::budget::ledger::account_notes;
 use crate::commands::support::context::read_clock;
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
 use crate::state::storage::Storage;
 
 /// Maximum number of an account's latest jobs that are listed.
-const NAMED: usize = 50;
+const MAX_LISTED_JOBS: usize = 50;
 
 /// Renders the page.
-pub async fn page(Extension(here): Here) -> Answer {
-    at_once(async {
-        let storage = here.storage().await?;
-        let entries = storage.book().await.map_err(refused)?;
-        let book = Book::replay(&entries).map_err(refused)?;
-        let mut days = Book::days(&entries).map_err(refused)?;
+pub async fn page(Extension(visit): VisitContext) -> PageResult {
+    run_blocking(async {
+        let storage = visit.storage().await?;
+        let entries = storage.ledger_entries().await.map_err(refused)?;
+        let ledger = BudgetLedger::replay(&entries).map_err(refused)?;
+        let mut days = BudgetLedger::daily_balances(&entries).map_err(refused)?;
         let (now, _) = read_clock(&storage).await.map_err(refused)?;
-        let behind = storage.check_anchor().await.err();
+        let behind = storage.check_ledger_head().await.err();
         let mut accounts = Vec::new();
-        for (at, (name, account)) in book.datasets().iter().enumerate() {
-            let parts = account.by_job();
+        for (at, (name, account)) in ledger.accounts().iter().enumerate() {
+            let parts = account.spending_by_job();
             let names = names(&storage, &parts).await.map_err(refused)?;
             let days = days.remove(name).unwrap_or_default();
             let drawing = drawing(&format!("budget-{at}"), &days, account, now.time());
-            let year = book.year(name, "", None, now.time()).map(|year| year.committed);
+            let year =
+                ledger.yearly_spending(name, "", None, now.time()).map(|year| year.committed);
             accounts.push(html! {
                 section {
                     h2 { (name) }
                     (amounts(&account.status(), year))
-                    @for line in remarks(&book, name) { p { (line) } }
+                    @for line in account_notes(&ledger, name) { p { (line) } }
                     (scrolling(&format!("Budget of {name} by day"), &drawing))
                     h3 { "By job" }
                     (jobs(&parts, &names, &account.unprotected))
@@ -52,8 +53,8 @@ pub async fn page(Extension(here): Here) -> Answer {
             @if accounts.is_empty() { p { "No dataset is registered, and nothing has a budget." } }
             @for account in &accounts { (account) }
             p.note {
-                "The budget ledger has " (book.head().length) " entries. Its head is "
-                code.hash { (book.head().length) ":" (book.head().hash) } ": keep a note of it off this machine."
+                "The budget ledger has " (ledger.head().length) " entries. Its head is "
+                code.hash { (ledger.head().length) ":" (ledger.head().hash) } ": keep a note of it off this machine."
             }
         };
         Ok(PageContent::new("Budget", main))
@@ -78,16 +79,21 @@ fn amounts(status: &BudgetStatus, year: Option<f64>) -> Markup {
 }
 
 /// Draws the spending chart up to today, even if nothing changed today.
-fn drawing(id: &str, days: &[Day], account: &DatasetBook, now: Option<OffsetDateTime>) -> Markup {
+fn drawing(
+    id: &str,
+    days: &[DailyBalance],
+    account: &BudgetAccount,
+    now: Option<OffsetDateTime>,
+) -> Markup {
     let level = |date: Date, spent: f64, committed: f64| {
         let day = date.to_julian_day();
-        Level { day, spent, committed }
+        DailyBudget { day, spent, committed }
     };
-    let mut all: Vec<Level> =
+    let mut all: Vec<DailyBudget> =
         days.iter().map(|day| level(day.date, day.spent, day.committed)).collect();
     // Start at zero, so that a single day also gives a curve.
     if let Some(day) = all.first().map(|first| first.day - 1) {
-        all.insert(0, Level { day, spent: 0.0, committed: 0.0 });
+        all.insert(0, DailyBudget { day, spent: 0.0, committed: 0.0 });
     }
     if let (Some(last), Some(now)) = (days.last(), now)
         && now.date() > last.date
@@ -95,14 +101,17 @@ fn drawing(id: &str, days: &[Day], account: &DatasetBook, now: Option<OffsetDate
         all.push(level(now.date(), last.spent, last.committed));
     }
     let name = |day: i32| Date::from_julian_day(day).map(|day| day.to_string()).unwrap_or_default();
-    PreEscaped(levels::budget(id, &all, account.limit.epsilon, name))
+    PreEscaped(budget_history::budget_chart(id, &all, account.limit.epsilon, name))
 }
 
 /// Returns the names of the latest jobs, where this node still has them.
-async fn names(storage: &Storage, parts: &[JobPart]) -> anyhow::Result<BTreeMap<String, String>> {
+async fn names(
+    storage: &Storage,
+    parts: &[JobSpending],
+) -> anyhow::Result<BTreeMap<String, String>> {
     let requests = storage.requests().await?;
     let mut names = BTreeMap::new();
-    for JobPart { job, .. } in parts.iter().take(NAMED) {
+    for JobSpending { job, .. } in parts.iter().take(MAX_LISTED_JOBS) {
         let known = requests.iter().find(|request| request.job == *job).cloned();
         let known = match known {
             Some(request) => Some(request),
@@ -116,12 +125,12 @@ async fn names(storage: &Storage, parts: &[JobPart]) -> anyhow::Result<BTreeMap<
 
 /// Renders the table of jobs. `unprotected` lists those that released exact sums, whose cost is unbounded.
 fn jobs(
-    parts: &[JobPart],
+    parts: &[JobSpending],
     names: &BTreeMap<String, String>,
     unprotected: &BTreeSet<String>,
 ) -> Markup {
     let headings = ["job", "last charged", "in progress", "epsilon by itself", "of the limit"];
-    let row = |part: &JobPart| {
+    let row = |part: &JobSpending| {
         let name = match names.get(&part.job) {
             Some(name) => Text::link(name, format!("/requests/{}", part.job)),
             None => Text::from(part.job.get(..12).unwrap_or(&part.job)),
@@ -130,15 +139,16 @@ fn jobs(
             true => ("no bound".to_owned(), String::new()),
             false => (format!("{:.3}", part.epsilon), format!("{:.1} %", part.share * 100.0)),
         };
-        let last = part.last.map(|last| last.date().to_string()).unwrap_or_default();
+        let last = part.last_charged.map(|last| last.date().to_string()).unwrap_or_default();
         let is_open = if part.is_open { "yes" } else { "no" };
         [name, last.into(), is_open.into(), epsilon.into(), share.into()]
     };
-    let table = Table { numbers: 3..5, ..Table::of_words("What each job has spent", headings) };
-    let table = table.rows(parts.iter().take(NAMED).map(row));
+    let table =
+        Table { numeric_columns: 3..5, ..Table::new_text("What each job has spent", headings) };
+    let table = table.rows(parts.iter().take(MAX_LISTED_JOBS).map(row));
     html! {
         @if parts.is_empty() { p { "No job has spent anything." } } @else { (table) }
-        @if parts.len() > NAMED { p.note { "The newest " (NAMED) " of " (parts.len()) " jobs." } }
+        @if parts.len() > MAX_LISTED_JOBS { p.note { "The newest " (MAX_LISTED_JOBS) " of " (parts.len()) " jobs." } }
     }
 }
 
@@ -148,9 +158,9 @@ mod tests {
 
     #[test]
     fn a_job_without_noise_has_not_cost_nothing() {
-        let part = |job: &str, epsilon| JobPart {
+        let part = |job: &str, epsilon| JobSpending {
             job: job.to_owned(),
-            last: None,
+            last_charged: None,
             is_open: false,
             epsilon,
             share: epsilon / 8.0,

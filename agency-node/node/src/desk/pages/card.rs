@@ -9,10 +9,11 @@ use serde::Deserialize;
 use tributary_job::catalogue::{CardError, DatasetCard};
 use tributary_render::forms::{self, Field};
 
-use super::shown::shown;
-use super::{Answer, Here, at_once};
+use super::card_view::render_card;
+use super::{PageResult, VisitContext, run_blocking};
 use crate::commands::dataset::card::{
-    Draft, draft, facts, form, publish_card, read_by_studies, shown_again, withdraw_card,
+    Draft, card_facts, card_template, draft_card, publish_card, study_exposure_warning,
+    unhidden_columns, withdraw_card,
 };
 use crate::commands::support::context::read_clock;
 use crate::desk::PageContent;
@@ -35,29 +36,29 @@ pub struct Change {
 }
 
 /// Renders the page.
-pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
-    at_once(async {
-        let storage = here.storage().await?;
+pub async fn page(Extension(visit): VisitContext, Path(name): Path<String>) -> PageResult {
+    run_blocking(async {
+        let storage = visit.storage().await?;
         let row = dataset(&storage, &name).await?;
         let cards = storage.cards().await.map_err(refused)?;
         // A card that this version cannot parse can still be replaced.
         let card = cards.get(&name).and_then(|text| DatasetCard::from_canonical(text).ok());
         let text = match &card {
             Some(card) => card.to_toml().map_err(anyhow::Error::from),
-            None => form(&row),
+            None => card_template(&row),
         };
         let main = html! {
             section {
                 h2 { "What others see" }
                 @match &card {
-                    Some(card) => { (shown(card)) },
+                    Some(card) => { (render_card(card)) },
                     None => { p { "Nothing: this dataset has no card that can be read." } },
                 }
             }
             section {
                 h2 { @if card.is_some() { "Change it" } @else { "Write one" } }
                 @match &text {
-                    Ok(text) => { (text_to_look_at(&here, &name, text)) },
+                    Ok(text) => { (editor_form(&visit, &name, text)) },
                     Err(problem) => { p.problem { "The table cannot be read now: " (format!("{problem:#}")) } },
                 }
             }
@@ -65,7 +66,7 @@ pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
                 section {
                     h2 { "Withdraw it" }
                     p { "Researchers will no longer find the dataset. They may have read the card already." }
-                    (forms::post(&address(&name), &here.token, &what("withdraw"), "Withdraw the card"))
+                    (forms::post(&address(&name), &visit.token, &what("withdraw"), "Withdraw the card"))
                 }
             }
         };
@@ -75,23 +76,23 @@ pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
 
 /// Previews, publishes or withdraws a card.
 pub async fn change(
-    Extension(here): Here,
+    Extension(visit): VisitContext,
     Path(name): Path<String>,
     Form(change): Form<Change>,
-) -> Answer {
+) -> PageResult {
     // A card hides columns and sets terms, so its change can let jobs run: a sign-in alone must not make one.
-    at_once(apply(&here, &name, &change, here.steward.is_some()))
+    run_blocking(apply(&visit, &name, &change, visit.steward.is_some()))
 }
 
 /// Publishes the text that a passkey has confirmed, or withdraws the card without one.
-pub(super) async fn apply_confirmed(here: &Visit, name: &str, text: Option<String>) -> Answer {
+pub(super) async fn apply_confirmed(visit: &Visit, name: &str, text: Option<String>) -> PageResult {
     let what = if text.is_some() { "publish" } else { "withdraw" }.to_owned();
-    apply(here, name, &Change { what, text: text.unwrap_or_default() }, false).await
+    apply(visit, name, &Change { what, text: text.unwrap_or_default() }, false).await
 }
 
 /// With `needs_passkey` it changes nothing, and asks for the confirmation.
-async fn apply(here: &Visit, name: &str, change: &Change, needs_passkey: bool) -> Answer {
-    let storage = here.storage().await?;
+async fn apply(visit: &Visit, name: &str, change: &Change, needs_passkey: bool) -> PageResult {
+    let storage = visit.storage().await?;
     let row = dataset(&storage, name).await?;
     let (now, _) = read_clock(&storage).await.map_err(refused)?;
     let before = storage.cards().await.map_err(refused)?.remove(name).unwrap_or_default();
@@ -103,60 +104,60 @@ async fn apply(here: &Visit, name: &str, change: &Change, needs_passkey: bool) -
         if needs_passkey {
             let main = html! {
                 p { "The dataset then has no terms, and researchers no longer find it." }
-                (hidden_no_more(&shown_again(&before, None)))
-                (confirmation(here, name, (None, before), "Withdraw with your passkey").await?)
+                (unhidden_warning(&unhidden_columns(&before, None)))
+                (confirmation(visit, name, (None, before), "Withdraw with your passkey").await?)
             };
             return Ok(PageContent::new(format!("Withdraw the card of {name}"), main));
         }
         let done = withdraw_card(&storage, name, &now).await.map_err(refused)?;
-        return Ok(done_with(&done, &shown_again(&before, None), false));
+        return Ok(confirmation_page(&done, &unhidden_columns(&before, None), false));
     }
     // Browsers submit CRLF line endings.
     let text = change.text.replace("\r\n", "\n");
-    let facts = facts(&here.desk.dir, &storage, &row, &now).await.map_err(refused)?;
-    let Draft { card, warnings } = match draft(&text, facts, &row) {
+    let facts = card_facts(&visit.desk.dir, &storage, &row, &now).await.map_err(refused)?;
+    let Draft { card, warnings } = match draft_card(&text, facts, &row) {
         Ok(draft) => draft,
-        Err(error) => return Ok(mistaken(here, name, &text, &error)),
+        Err(error) => return Ok(errors_page(visit, name, &text, &error)),
     };
-    let by_studies = read_by_studies(&storage, &before, &card).await.map_err(refused)?;
+    let by_studies = study_exposure_warning(&storage, &before, &card).await.map_err(refused)?;
     let warnings: Vec<String> = warnings.into_iter().chain(by_studies).collect();
-    let again = shown_again(&before, Some(&card));
+    let unhidden = unhidden_columns(&before, Some(&card));
     if change.what == "publish" && !needs_passkey {
         let done = publish_card(&storage, &card, &now).await.map_err(refused)?;
         let is_retired = storage.retired().await.map_err(refused)?.contains_key(name);
-        return Ok(done_with(&done, &again, is_retired));
+        return Ok(confirmation_page(&done, &unhidden, is_retired));
     }
     let fields = html! { (what("publish")) input type="hidden" name="text" value=(text); };
     let publish = if needs_passkey {
-        confirmation(here, name, (Some(text.clone()), before), "Publish with your passkey").await?
+        confirmation(visit, name, (Some(text.clone()), before), "Publish with your passkey").await?
     } else {
-        forms::post(&address(name), &here.token, &fields, "Publish")
+        forms::post(&address(name), &visit.token, &fields, "Publish")
     };
     let main = html! {
         section {
             h2 { "What others will see" }
             @for warning in &warnings { p.problem { (warning) } }
-            (hidden_no_more(&again))
-            (shown(&card))
+            (unhidden_warning(&unhidden))
+            (render_card(&card))
             (publish)
         }
-        section { h2 { "Change it" } (text_to_look_at(here, name, &text)) }
+        section { h2 { "Change it" } (editor_form(visit, name, &text)) }
     };
     Ok(PageContent::new(format!("Card of {name}, not yet published"), main))
 }
 
 /// The form that confirms a new text by passkey, or why this steward cannot. `before` is the published card.
 async fn confirmation(
-    here: &Visit,
+    visit: &Visit,
     name: &str,
     (text, before): (Option<String>, String),
     button: &str,
 ) -> Result<Markup, PageContent> {
-    let context = here.context().await?;
-    let registered = context.consent.passkeys.get(&here.signed_in()?.name);
-    match here.check_dataset(&context, name).and_then(|()| passkey::usable(here, registered)) {
+    let context = visit.context().await?;
+    let registered = context.consent.passkeys.get(&visit.signed_in()?.name);
+    match visit.check_dataset(&context, name).and_then(|()| passkey::usable(visit, registered)) {
         Ok(key) => passkey::form(
-            here,
+            visit,
             Purpose::Card { dataset: name.to_owned(), text, before },
             Some(key),
             button,
@@ -172,15 +173,15 @@ async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageConten
     row.ok_or_else(|| problem(StatusCode::NOT_FOUND, "There is no such dataset", text))
 }
 
-fn text_to_look_at(here: &Visit, name: &str, text: &str) -> Markup {
+fn editor_form(visit: &Visit, name: &str, text: &str) -> Markup {
     let hint = "All of it is published as it is, names of columns too: take out what is not for others. Bounds and values \
                 are public knowledge, never taken from the records.";
     let field = Field { name: "text", label: "The card, in TOML", hint, value: text };
-    let fields = html! { (what("look")) (field.lines(LINES)) };
-    forms::post(&address(name), &here.token, &fields, "Preview")
+    let fields = html! { (what("look")) (field.text_area(LINES)) };
+    forms::post(&address(name), &visit.token, &fields, "Preview")
 }
 
-fn mistaken(here: &Visit, name: &str, text: &str, error: &anyhow::Error) -> PageContent {
+fn errors_page(visit: &Visit, name: &str, text: &str, error: &anyhow::Error) -> PageContent {
     let mistakes: Vec<String> = match error.downcast_ref::<CardError>() {
         Some(card) => card.mistakes.iter().map(ToString::to_string).collect(),
         None => vec![format!("{error:#}")],
@@ -190,7 +191,7 @@ fn mistaken(here: &Visit, name: &str, text: &str, error: &anyhow::Error) -> Page
             h2 { "What is wrong" }
             ul { @for mistake in &mistakes { li { (mistake) } } }
         }
-        section { h2 { "Change it" } (text_to_look_at(here, name, text)) }
+        section { h2 { "Change it" } (editor_form(visit, name, text)) }
     };
     let status = StatusCode::UNPROCESSABLE_ENTITY;
     PageContent {
@@ -199,10 +200,10 @@ fn mistaken(here: &Visit, name: &str, text: &str, error: &anyhow::Error) -> Page
     }
 }
 
-fn done_with(done: &str, again: &[String], is_retired: bool) -> PageContent {
+fn confirmation_page(done: &str, unhidden: &[String], is_retired: bool) -> PageContent {
     let main = html! {
         p.lead { (done) "." }
-        (hidden_no_more(again))
+        (unhidden_warning(unhidden))
         @if is_retired { p.problem { "The dataset is retired: nobody sees its card until that is undone." } }
         p { "The running daemon informs the aggregator." }
         p { a href="/cards" { "All cards" } }
@@ -211,7 +212,7 @@ fn done_with(done: &str, again: &[String], is_retired: bool) -> PageContent {
 }
 
 /// Warns about columns that are no longer hidden.
-fn hidden_no_more(columns: &[String]) -> Markup {
+fn unhidden_warning(columns: &[String]) -> Markup {
     html! {
         @if !columns.is_empty() {
             p.problem {

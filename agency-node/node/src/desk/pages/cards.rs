@@ -7,18 +7,18 @@ use maud::html;
 use tributary_job::catalogue::DatasetCard;
 use tributary_render::{Table, Text};
 
-use super::{Answer, Here, at_once};
+use super::{PageResult, VisitContext, run_blocking};
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
 use crate::state::storage::DatasetRow;
 
 /// Renders the page.
-pub async fn page(Extension(here): Here) -> Answer {
-    at_once(async {
-        let storage = here.storage().await?;
+pub async fn page(Extension(visit): VisitContext) -> PageResult {
+    run_blocking(async {
+        let storage = visit.storage().await?;
         let datasets = storage.datasets().await.map_err(refused)?;
         let cards = storage.cards().await.map_err(refused)?;
-        let table = Table::of_words("Cards of datasets", ["dataset", "title", "card"]);
+        let table = Table::new_text("Cards of datasets", ["dataset", "title", "card"]);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &cards)));
         let main = html! {
             p { "A card tells others what a dataset is and what it may be used for. You write it, the node signs it." }

@@ -5,16 +5,16 @@ use std::time::Instant;
 use axum::Extension;
 use axum::extract::Form;
 
-use super::{Answer, Here, at_once, card, decision};
-use crate::commands::support::context::note;
+use super::{PageResult, VisitContext, card, decision, run_blocking};
+use crate::commands::support::context::record_event;
 use crate::desk::gate::refused;
 use crate::desk::service::ceremony::Purpose;
 use crate::desk::service::passkey::{self, Reply, unconfirmed};
 use crate::state::audit::Event;
 
 /// The page after the answer.
-pub async fn confirm(Extension(here): Here, Form(reply): Form<Reply>) -> Answer {
-    at_once(async {
+pub async fn confirm(Extension(here): VisitContext, Form(reply): Form<Reply>) -> PageResult {
+    run_blocking(async {
         let (steward, mut challenge) = (here.signed_in()?, [0; 32]);
         let purpose = hex::decode_to_slice(&reply.challenge, &mut challenge).ok();
         let purpose = purpose.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
@@ -41,9 +41,9 @@ pub async fn confirm(Extension(here): Here, Form(reply): Form<Reply>) -> Answer 
                 let event = Event::Operator {
                     command: "desk".to_owned(),
                     outcome,
-                    by: steward.in_record(),
+                    by: steward.audit_log_name(),
                 };
-                note(&context.storage, &event).await.map_err(refused)?;
+                record_event(&context.storage, &event).await.map_err(refused)?;
                 card::apply_confirmed(&here, &dataset, text).await
             }
         }

@@ -3,28 +3,30 @@
 use axum::Extension;
 use maud::html;
 use tributary_render::{Table, Text};
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
-use super::{Answer, Here, at_once};
-use crate::book::Book;
+use super::{PageResult, VisitContext, run_blocking};
+use crate::budget_ledger::BudgetLedger;
 use crate::commands::status::DatasetState;
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
 
 /// Renders the page.
-pub async fn page(Extension(here): Here) -> Answer {
-    at_once(async {
-        let storage = here.storage().await?;
-        let book = Book::replay(&storage.book().await.map_err(refused)?).map_err(refused)?;
-        let datasets = DatasetState::all(&here.desk.dir, &storage, &book).await.map_err(refused)?;
+pub async fn page(Extension(visit): VisitContext) -> PageResult {
+    run_blocking(async {
+        let storage = visit.storage().await?;
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await.map_err(refused)?)
+            .map_err(refused)?;
+        let datasets =
+            DatasetState::load_all(&visit.desk.dir, &storage, &ledger).await.map_err(refused)?;
         let headings = ["dataset", "declared records", "file", "read as", "budget of", "stands"];
-        let table = Table::of_words("Registered datasets", headings);
-        let table = table.rows(datasets.iter().map(|dataset| row(dataset, &book)));
+        let table = Table::new_text("Registered datasets", headings);
+        let table = table.rows(datasets.iter().map(|dataset| row(dataset, &ledger)));
         let main = html! {
             @if datasets.is_empty() {
                 p { "No dataset is registered: " code { "agency-node dataset add" } " registers one." }
             } @else {
-                (Table { numbers: 1..2, ..table })
+                (Table { numeric_columns: 1..2, ..table })
                 p.note { "File paths and formats are not shared with other parties." }
             }
         };
@@ -32,10 +34,10 @@ pub async fn page(Extension(here): Here) -> Answer {
     })
 }
 
-fn row(dataset: &DatasetState, book: &Book) -> [Text; 6] {
+fn row(dataset: &DatasetState, ledger: &BudgetLedger) -> [Text; 6] {
     let row = &dataset.row;
     let read_as = row.records().map_or_else(|problem| problem, |records| records.description());
-    let stands = match (&dataset.withdrawn, &dataset.retired, &dataset.problem) {
+    let status = match (&dataset.withdrawn, &dataset.retired, &dataset.problem) {
         (Some(since), _, _) => format!("withdrawn since {since}"),
         (None, Some(since), _) => format!("retired since {since}"),
         (None, None, Some(problem)) => problem.clone(),
@@ -43,10 +45,10 @@ fn row(dataset: &DatasetState, book: &Book) -> [Text; 6] {
     };
     [
         Text::link(&row.name, format!("/cards/{}", row.name)),
-        Text::from(thousands(row.declared_records)),
+        Text::from(format_thousands(row.declared_records)),
         Text::from(&row.path),
         Text::from(read_as),
-        Text::from(book.account_of(&row.name).unwrap_or("no budget")),
-        Text::from(stands),
+        Text::from(ledger.account_name(&row.name).unwrap_or("no budget")),
+        Text::from(status),
     ]
 }

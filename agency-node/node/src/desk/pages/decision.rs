@@ -8,17 +8,17 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::{Deserialize, Deserializer};
 use tributary_render::forms::{self, Field};
-use tributary_render::{boxes, facts};
+use tributary_render::{choice_groups, facts};
 use zeroize::Zeroizing;
 
-use super::{Answer, Here, at_once, in_a_page};
+use super::{PageResult, VisitContext, run_blocking, without_command_hint};
 use crate::approval::steward_key::{KeyFile, KeyFileError, StewardKey};
-use crate::commands::requests::approval::{Approved, Approving, Submission};
+use crate::commands::requests::approval::{ApprovalReceipt, ApprovalTerms, Submission};
 use crate::commands::requests::decide::{
     Explanation, MAX_MESSAGE, MAX_REASON, approve_request, draft_approval, refuse_as, resolve,
-    span, submit_approval, take_back,
+    span, submit_approval, withdraw_approval,
 };
-use crate::commands::requests::{State, state_of};
+use crate::commands::requests::{RequestStatus, request_status};
 use crate::commands::support::context::CommandContext;
 use crate::consent::{ANY_VERSION, SignedApproval};
 use crate::desk::PageContent;
@@ -31,12 +31,12 @@ use crate::state::audit;
 const DAYS: [u32; 6] = [1, 7, 30, 90, 180, 365];
 
 /// The preselected validity, in days.
-const USUAL: u32 = 30;
+const DEFAULT_DAYS: u32 = 30;
 
 /// The request that is being decided.
 pub struct Subject<'a> {
     /// The request and its status.
-    pub request: &'a State,
+    pub request: &'a RequestStatus,
     /// The last day of a study; `None` for a job.
     pub last_day: Option<&'a str>,
     /// Whether it is a study whose jobs may bring networks of their own.
@@ -77,53 +77,53 @@ fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Zeroizing<String>, D::Er
 }
 
 /// Renders the forms for the decisions that are currently possible.
-pub fn section(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
-    let &State { ref hash, state, .. } = subject.request;
+pub fn section(visit: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
+    let &RequestStatus { ref hash, state, .. } = subject.request;
     let approvals = context.consent.approvals.get(hash);
     let is_approved = approvals.is_some_and(|approvals| !approvals.is_empty());
-    let is_denied = context.consent.refused(hash).is_some();
+    let is_denied = context.consent.effective_refusal(hash).is_some();
     let many = approvals.is_some_and(|approvals| approvals.len() > 1);
-    let own = own_name(here).filter(|own| approvals.is_some_and(|all| all.contains_key(own)));
+    let own = own_name(visit).filter(|own| approvals.is_some_and(|all| all.contains_key(own)));
     html! {
         section {
             h2 { "Your decision" }
             @if state == "over" {
                 p { "This request has ended: nothing is left to decide." }
-            } @else if let Err(page) = here.check_dataset(context, &subject.request.dataset) {
+            } @else if let Err(page) = visit.check_dataset(context, &subject.request.dataset) {
                 (page.main)
             } @else {
                 h3 { @if own.is_some() { "Approve it again" } @else { "Approve it" } }
-                (approval(here, context, subject))
+                (approval_form(visit, context, subject))
                 @if let Some(own) = &own {
                     h3 { "Take your approval back" }
                     p { "This affects the approval of " (own) " only. Other approvals remain valid, and the request waits if too few remain." }
-                    (refusal(here, subject, "take-back", "Take it back"))
+                    (refusal_form(visit, subject, "take-back", "Take it back"))
                 }
                 @if is_approved {
                     h3 { @if many { "Revoke all approvals" } @else { "Revoke the approval" } }
-                    (refusal(here, subject, "revoke", "Revoke"))
+                    (refusal_form(visit, subject, "revoke", "Revoke"))
                 } @else if !is_denied {
                     h3 { "Deny it" }
-                    (refusal(here, subject, "deny", "Deny"))
+                    (refusal_form(visit, subject, "deny", "Deny"))
                 }
             }
         }
     }
 }
 
-fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
-    let State { hash, dataset, .. } = subject.request;
+fn approval_form(visit: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
+    let RequestStatus { hash, dataset, .. } = subject.request;
     if let Some(problem) = &subject.refused {
         return html! { p.problem { "No approval changes this: " (problem) "." } };
     }
-    let (name, needs_passphrase) = match signer(here, context, hash) {
+    let (name, needs_passphrase) = match signer(visit, context, hash) {
         Ok(signer) => signer,
         Err(remedy) => return remedy,
     };
     let version = match (context.version(dataset), subject.last_day) {
         _ if subject.request.kind == "project" => Markup::default(),
-        (Ok(version), Some(_)) => either(Some(&version)),
-        (Err(_), Some(_)) => either(None),
+        (Ok(version), Some(_)) => version_field(Some(&version)),
+        (Err(_), Some(_)) => version_field(None),
         (Ok(version), None) => html! {
             input type="hidden" name="version" value=(version);
             p { "For version " (version) " of " (dataset) " only: a changed file or mapping voids the approval." }
@@ -139,23 +139,23 @@ fn approval(here: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Ma
         input type="hidden" name="before" value=(last_refusal(context, hash));
         (valid(context.policy.approval.max_days, subject.last_day))
         (version)
-        @if subject.may_bring_networks { (networks()) }
-        @if needs_passphrase { (passphrase.secret()) }
+        @if subject.may_bring_networks { (networks_field()) }
+        @if needs_passphrase { (passphrase.password_input()) }
     };
     html! {
         p { "You sign as " strong { (name) } "." }
-        (forms::post(&format!("/requests/{hash}"), &here.token, &fields, "Approve"))
+        (forms::post(&format!("/requests/{hash}"), &visit.token, &fields, "Approve"))
     }
 }
 
 /// The steward who would sign and whether their key needs a passphrase, or what is missing for an approval.
-fn signer(here: &Visit, context: &CommandContext, hash: &str) -> Result<(String, bool), Markup> {
-    if let Some(steward) = &here.steward {
-        passkey::usable(here, context.consent.passkeys.get(&steward.name))
+fn signer(visit: &Visit, context: &CommandContext, hash: &str) -> Result<(String, bool), Markup> {
+    if let Some(steward) = &visit.steward {
+        passkey::usable(visit, context.consent.passkeys.get(&steward.name))
             .map_err(|page| page.main)?;
         return Ok((steward.name.clone(), false));
     }
-    let Some(key) = &here.desk.key else {
+    let Some(key) = &visit.desk.key else {
         let short = hash.get(..12).unwrap_or(hash);
         return Err(html! {
             p {
@@ -165,7 +165,7 @@ fn signer(here: &Visit, context: &CommandContext, hash: &str) -> Result<(String,
             }
         });
     };
-    let key = KeyFile::look(key).map_err(|error| html! { p.problem { (error.to_string()) } })?;
+    let key = KeyFile::inspect(key).map_err(|error| html! { p.problem { (error.to_string()) } })?;
     Ok((key.name, key.is_sealed))
 }
 
@@ -178,10 +178,10 @@ fn last_refusal(context: &CommandContext, hash: &str) -> String {
 }
 
 /// Renders the choice of validity, up to the policy's maximum.
-fn valid(most: u32, last_day: Option<&str>) -> Markup {
-    let mut days: Vec<u32> = DAYS.into_iter().filter(|days| *days < most).collect();
-    days.push(most);
-    let usual = days.iter().copied().filter(|days| *days <= USUAL).max().unwrap_or(most);
+fn valid(max_days: u32, last_day: Option<&str>) -> Markup {
+    let mut days: Vec<u32> = DAYS.into_iter().filter(|days| *days < max_days).collect();
+    days.push(max_days);
+    let usual = days.iter().copied().filter(|days| *days <= DEFAULT_DAYS).max().unwrap_or(max_days);
     let words = |days: &u32| match days {
         1 => ("1d".to_owned(), "1 day".to_owned()),
         days => (format!("{days}d"), format!("{days} days")),
@@ -194,11 +194,11 @@ fn valid(most: u32, last_day: Option<&str>) -> Markup {
         None => String::new(),
     };
     let value = format!("{usual}d");
-    Field { name: "valid", label: "How long", hint: &hint, value: &value }.choice(&choices)
+    Field { name: "valid", label: "How long", hint: &hint, value: &value }.select(&choices)
 }
 
 /// Renders the choice of dataset version for a study's approval.
-fn either(version: Option<&str>) -> Markup {
+fn version_field(version: Option<&str>) -> Markup {
     // Keep the labels short, because a drop-down list truncates them in a narrow window.
     let this = version.map(|version| (version, "Only this version"));
     let choices: Vec<_> = this.into_iter().chain([(ANY_VERSION, "Every version")]).collect();
@@ -207,18 +207,18 @@ fn either(version: Option<&str>) -> Markup {
         format!("The current version is {version}. A changed file or mapping voids an approval of only this version.")
     });
     let hint = format!("{now} Choose every version for tables that grow.");
-    Field { name: "version", label: "Version of the dataset", hint: &hint, value }.choice(&choices)
+    Field { name: "version", label: "Version of the dataset", hint: &hint, value }.select(&choices)
 }
 
 /// Renders the checkbox that extends a study's approval to unseen custom networks.
-fn networks() -> Markup {
+fn networks_field() -> Markup {
     let hint = "Custom networks consist of operations that this node supports, and contain no code. Without this option, each \
      such job needs your approval.";
     let choice = ("yes", "Also for jobs that use a custom network", false);
-    boxes("own_networks", "Networks", hint, &[choice])
+    checkboxes("own_networks", "Networks", hint, &[choice])
 }
 
-fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Markup {
+fn refusal_form(visit: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Markup {
     let hint = match (what, subject.last_day) {
         ("deny" | "take-back", _) => "It stays in this agency's audit log.",
         _ if subject.request.kind == "project" => {
@@ -244,69 +244,81 @@ fn refusal(here: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Mar
     let name = if what == "take-back" { "take_back_reason" } else { "reason" };
     let fields = html! {
         input type="hidden" name="what" value=(what);
-        (Field { name, label: "Why", hint, value: "" }.short_line(MAX_REASON))
-        @if what != "take-back" { (message.short_line(MAX_MESSAGE)) }
+        (Field { name, label: "Why", hint, value: "" }.limited_text_input(MAX_REASON))
+        @if what != "take-back" { (message.limited_text_input(MAX_MESSAGE)) }
     };
-    forms::post(&format!("/requests/{}", subject.request.hash), &here.token, &fields, button)
+    forms::post(&format!("/requests/{}", subject.request.hash), &visit.token, &fields, button)
 }
 
 /// Handles a submitted decision.
 pub async fn decide(
-    Extension(here): Here,
+    Extension(visit): VisitContext,
     Path(hash): Path<String>,
     Form(decided): Form<Decided>,
-) -> Answer {
-    at_once(async {
-        let context = here.context().await?;
-        if here.steward.is_some() {
-            here.check_dataset(&context, &dataset_of(&context, &hash).await.map_err(refused)?)?;
+) -> PageResult {
+    run_blocking(async {
+        let context = visit.context().await?;
+        if visit.steward.is_some() {
+            visit.check_dataset(&context, &dataset_of(&context, &hash).await.map_err(refused)?)?;
         }
         let (title, words, note) = match decided.what.as_str() {
-            "approve" if here.steward.is_some() => {
-                return ask_for_passkey(&here, &context, &hash, &decided).await;
+            "approve" if visit.steward.is_some() => {
+                return ask_for_passkey(&visit, &context, &hash, &decided).await;
             }
             "approve" => {
-                let Approved { words, note } = sign(&here, &context, &hash, &decided).await?;
+                let ApprovalReceipt { summary: words, note } =
+                    sign(&visit, &context, &hash, &decided).await?;
                 ("Approved", words, note)
             }
             what @ ("deny" | "revoke" | "take-back") => {
                 let is_long = decided.reason.chars().count() > MAX_REASON;
                 let (reason, message) = (decided.reason.as_str(), decided.message.as_str());
                 if message.chars().count() > MAX_MESSAGE {
-                    return Err(nothing(&format!(
+                    return Err(rejection_page(&format!(
                         "The message to the researcher may have at most {MAX_MESSAGE} characters."
                     )));
                 }
                 if is_long || (reason.trim().is_empty() && message.trim().is_empty()) {
-                    return Err(nothing(&format!(
+                    return Err(rejection_page(&format!(
                         "Say why, in at most {MAX_REASON} characters: the reason stays in this agency's audit log."
                     )));
                 }
                 if what == "take-back" {
-                    let own =
-                        own_name(&here).ok_or_else(|| nothing("The desk has no key file."))?;
-                    let by = who(&here);
-                    let said = take_back(by, &context, &hash, &own, &decided.reason).await;
-                    return Ok(done("Taken back", &hash, &said.map_err(refused)?, None));
+                    let own = own_name(&visit)
+                        .ok_or_else(|| rejection_page("The desk has no key file."))?;
+                    let by = actor(&visit);
+                    let outcome =
+                        withdraw_approval(by, &context, &hash, &own, &decided.reason).await;
+                    return Ok(confirmation_page(
+                        "Taken back",
+                        &hash,
+                        &outcome.map_err(refused)?,
+                        None,
+                    ));
                 }
                 let revoke = what == "revoke";
-                let said =
-                    refuse_as(who(&here), &context, &hash, Explanation { reason, message }, revoke)
-                        .await;
+                let outcome = refuse_as(
+                    actor(&visit),
+                    &context,
+                    &hash,
+                    Explanation { reason, message },
+                    revoke,
+                )
+                .await;
                 let title = if revoke { "Revoked" } else { "Denied" };
-                (title, said.map_err(refused)?.to_owned(), None)
+                (title, outcome.map_err(refused)?.to_owned(), None)
             }
-            _ => return Err(nothing("The form does not belong to this page.")),
+            _ => return Err(rejection_page("The form does not belong to this page.")),
         };
-        Ok(done(title, &hash, &words, note.as_deref()))
+        Ok(confirmation_page(title, &hash, &words, note.as_deref()))
     })
 }
 
 /// Renders the confirmation of a decision.
-fn done(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent {
+fn confirmation_page(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent {
     let main = html! {
         p.lead.text { (words) "." }
-        @if let Some(note) = note { p { "Note: " (in_a_page(note)) "." } }
+        @if let Some(note) = note { p { "Note: " (without_command_hint(note)) "." } }
         p { a href={ "/requests/" (hash) } { "Back to the request" } }
         p { a href="/requests" { "All requests" } }
     };
@@ -317,26 +329,26 @@ fn done(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent
 async fn dataset_of(context: &CommandContext, hash: &str) -> anyhow::Result<String> {
     Ok(match resolve(context, hash).await? {
         (_, Some(offered)) => offered.study.dataset,
-        (job, None) => context.read(&context.request(&job).await?)?.spec().dataset.clone(),
+        (job, None) => context.parse_job(&context.request(&job).await?)?.spec().dataset.clone(),
     })
 }
 
 /// The steward who is signed in, or whose key the desk was opened with.
-fn own_name(here: &Visit) -> Option<String> {
-    if let Some(steward) = &here.steward {
+fn own_name(visit: &Visit) -> Option<String> {
+    if let Some(steward) = &visit.steward {
         return Some(steward.name.clone());
     }
-    KeyFile::look(here.desk.key.as_deref()?).ok().map(|key| key.name)
+    KeyFile::inspect(visit.desk.key.as_deref()?).ok().map(|key| key.name)
 }
 
 /// Returns the actor for the audit log. A refusal needs no signature, so the steward is the one named by the sign-in or
 /// key file.
-fn who(here: &Visit) -> String {
-    if let Some(steward) = &here.steward {
-        return steward.in_record();
+fn actor(visit: &Visit) -> String {
+    if let Some(steward) = &visit.steward {
+        return steward.audit_log_name();
     }
-    let operator = audit::operator();
-    match own_name(here) {
+    let operator = audit::describe_account();
+    match own_name(visit) {
         Some(name) => format!("{name} at the desk of {operator}"),
         None => operator,
     }
@@ -344,18 +356,22 @@ fn who(here: &Visit) -> String {
 
 /// Approves with the steward's key, which is decrypted only for this call.
 async fn sign(
-    here: &Visit,
+    visit: &Visit,
     context: &CommandContext,
     hash: &str,
     decided: &Decided,
-) -> Result<Approved, PageContent> {
-    let Some(path) = &here.desk.key else {
-        return Err(nothing("The desk was opened without a steward's key file (`--key FILE`)."));
+) -> Result<ApprovalReceipt, PageContent> {
+    let Some(path) = &visit.desk.key else {
+        return Err(rejection_page(
+            "The desk was opened without a steward's key file (`--key FILE`).",
+        ));
     };
     let passphrase = Some(decided.passphrase.as_str()).filter(|typed| !typed.is_empty());
     let key = StewardKey::load(path, passphrase).map_err(|error| match error {
-        KeyFileError::Sealed { .. } => nothing("Type the passphrase of the key file."),
-        KeyFileError::Passphrase { .. } => nothing("This is not the passphrase of the key file."),
+        KeyFileError::Sealed { .. } => rejection_page("Type the passphrase of the key file."),
+        KeyFileError::Passphrase { .. } => {
+            rejection_page("This is not the passphrase of the key file.")
+        }
         other => refused(other),
     })?;
     let (whole, _) = resolve(context, hash).await.map_err(refused)?;
@@ -365,21 +381,21 @@ async fn sign(
 
 /// Drafts the statement, and shows it with the form that signs it by passkey.
 async fn ask_for_passkey(
-    here: &Visit,
+    visit: &Visit,
     context: &CommandContext,
     hash: &str,
     decided: &Decided,
-) -> Answer {
-    let steward = &here.signed_in()?.name;
-    let key = passkey::usable(here, context.consent.passkeys.get(steward))?;
+) -> PageResult {
+    let steward = &visit.signed_in()?.name;
+    let key = passkey::usable(visit, context.consent.passkeys.get(steward))?;
     let statement =
         draft_approval(context, hash, steward, decided.terms()?).await.map_err(refused)?;
     check_no_new_refusal(context, &statement.job, &decided.before)?;
     let name = match resolve(context, hash).await.map_err(refused)? {
-        (_, Some(offered)) => format!("the {} {}", offered.study.word(), offered.study.title),
+        (_, Some(offered)) => format!("the {} {}", offered.study.noun(), offered.study.title),
         (job, None) => format!(
             "the job {}",
-            state_of(context, &context.request(&job).await.map_err(refused)?).name
+            request_status(context, &context.request(&job).await.map_err(refused)?).name
         ),
     };
     let is_any = statement.dataset_version == ANY_VERSION;
@@ -405,7 +421,7 @@ async fn ask_for_passkey(
     let main = html! {
         p.lead { "Your passkey signs this approval. Nothing is decided before that." }
         (facts(&signed))
-        (passkey::form(here, purpose, Some(key), "Sign with your passkey")?)
+        (passkey::form(visit, purpose, Some(key), "Sign with your passkey")?)
         p { a href=(back) { "Back to the request" } }
     };
     Ok(PageContent::new("Confirm your approval", main))
@@ -414,17 +430,18 @@ async fn ask_for_passkey(
 /// Submits an approval that a passkey signed. `before` is the digest of the request's last refusal when the steward
 /// viewed it.
 pub(super) async fn submit(
-    here: &Visit,
+    visit: &Visit,
     (hash, before): (&str, &str),
     signed: SignedApproval,
-) -> Answer {
-    let context = here.context().await?;
-    here.check_dataset(&context, &dataset_of(&context, hash).await.map_err(refused)?)?;
+) -> PageResult {
+    let context = visit.context().await?;
+    visit.check_dataset(&context, &dataset_of(&context, hash).await.map_err(refused)?)?;
     check_no_new_refusal(&context, hash, before)?;
-    let submission = Submission::with_passkey(&context.consent, signed, who(here));
+    let submission = Submission::with_passkey(&context.consent, signed, actor(visit));
     let submission = submission.map_err(passkey::unconfirmed)?;
-    let Approved { words, note } = submit_approval(&context, submission).await.map_err(refused)?;
-    Ok(done("Approved", hash, &words, note.as_deref()))
+    let ApprovalReceipt { summary: words, note } =
+        submit_approval(&context, submission).await.map_err(refused)?;
+    Ok(confirmation_page("Approved", hash, &words, note.as_deref()))
 }
 
 /// Prevents an approval from overriding a refusal that the steward has not seen. `hash` must be the full hash.
@@ -445,14 +462,19 @@ fn check_no_new_refusal(
 
 impl Decided {
     /// The terms of the approval that the form asks for.
-    fn terms(&self) -> Result<Approving<'_>, PageContent> {
-        let expires = span(&self.valid).map_err(|problem| nothing(&problem))?;
+    fn terms(&self) -> Result<ApprovalTerms<'_>, PageContent> {
+        let expires = span(&self.valid).map_err(|problem| rejection_page(&problem))?;
         let any_version = self.version == ANY_VERSION;
         let seen = Some(self.version.as_str()).filter(|_| !any_version);
-        Ok(Approving { expires, any_version, own_networks: self.own_networks == "yes", seen })
+        Ok(ApprovalTerms {
+            expires,
+            any_version,
+            own_networks: self.own_networks == "yes",
+            expected_version: seen,
+        })
     }
 }
 
-fn nothing(why: &str) -> PageContent {
+fn rejection_page(why: &str) -> PageContent {
     problem(StatusCode::FORBIDDEN, "Nothing was decided", why)
 }

@@ -28,17 +28,17 @@ pub async fn enter(
     Path(secret): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, PageContent> {
-    if !matches!(&desk.entrance, Entrance::Link(link) if link.take(&secret)) {
+    if !matches!(&desk.entrance, Entrance::Link(link) if link.redeem(&secret)) {
         let text = "This link was used before: it works once. `agency-node desk` prints another one at its start.";
         return Err(problem(StatusCode::FORBIDDEN, "The desk stays closed", text));
     }
     let broken = |text: String| problem(StatusCode::SERVICE_UNAVAILABLE, "Not now", &text);
-    desk.sessions.enter(&headers, None).map_err(broken)
+    desk.sessions.sign_in(&headers, None).map_err(broken)
 }
 
 /// Signs out. The identity provider's session continues, so the next sign-in in this browser must authenticate again.
 pub async fn leave(State(desk): State<Arc<Desk>>, headers: HeaderMap) -> Response {
-    let answer = desk.sessions.leave(&headers);
+    let answer = desk.sessions.sign_out(&headers);
     match desk.service() {
         Ok(service) => service.signed_out.set("yes", SIGNED_OUT_SECONDS, answer),
         Err(_) => answer,

@@ -7,9 +7,9 @@ use maud::{Markup, html};
 use tributary_render::{Tile, Tone, badge, tiles};
 use tributary_transport::pki::certificate;
 
-use super::{Answer, Here, at_once, in_a_page};
+use super::{PageResult, VisitContext, run_blocking, without_command_hint};
 use crate::commands::status::daemon::Daemon;
-use crate::commands::status::{DatasetState, Overview, this_node};
+use crate::commands::status::{DatasetState, Overview, node_section};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::desk::PageContent;
@@ -18,30 +18,30 @@ use crate::monitoring::status_file::NOTHING_TO_DO;
 use crate::state::disk;
 
 /// How long the daemon may take to renew a certificate.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const RENEWAL_GRACE_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Renders the page.
-pub async fn page(Extension(here): Here) -> Answer {
-    at_once(async {
-        let dir = &here.desk.dir;
-        let daemon = Daemon::of(dir).map_err(refused)?;
+pub async fn page(Extension(visit): VisitContext) -> PageResult {
+    run_blocking(async {
+        let dir = &visit.desk.dir;
+        let daemon = Daemon::probe(dir).map_err(refused)?;
         let config = dir.config().map_err(refused)?;
-        let overview = look(dir).await;
+        let overview = load_overview(dir).await;
         let main = html! {
-            @if let Ok(overview) = &overview { (numbers(overview)) }
-            (attention(&daemon, &overview, overdue(dir, &config)))
+            @if let Ok(overview) = &overview { (summary_tiles(overview)) }
+            (attention(&daemon, &overview, renewal_warning(dir, &config)))
             @for [_, running, spent] in overview.iter().map(Overview::sections) { (running) (spent) }
-            (this_node(dir, &config, &daemon))
+            (node_section(dir, &config, &daemon))
         };
         Ok(PageContent::new("Overview", main))
     })
 }
 
-async fn look(dir: &DataDir) -> anyhow::Result<Overview> {
+async fn load_overview(dir: &DataDir) -> anyhow::Result<Overview> {
     let storage = dir.storage().await.map_err(|error| disk::explain(dir.path(), error))?;
-    let mut overview = Overview::of(dir, &dir.config()?, &storage).await?;
+    let mut overview = Overview::load(dir, &dir.config()?, &storage).await?;
     for request in &mut overview.requests {
-        request.why = in_a_page(&request.why);
+        request.why = without_command_hint(&request.why);
     }
     Ok(overview)
 }
@@ -49,18 +49,19 @@ async fn look(dir: &DataDir) -> anyhow::Result<Overview> {
 /// Renders all pending requests and problems, with decisions first. This replaces the command's list of requests.
 fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<String>) -> Markup {
     let requests = || overview.iter().flat_map(|found| &found.requests);
-    let mut broken: Vec<String> = daemon.verdict().err().iter().map(|e| format!("{e:#}")).collect();
+    let mut broken: Vec<String> =
+        daemon.check_health().err().iter().map(|e| format!("{e:#}")).collect();
     let mut waits: Vec<String> = Vec::new();
-    if let Daemon::Runs(status) = daemon {
+    if let Daemon::Running(status) = daemon {
         let said = status.waits.iter().filter(|waits| *waits != NOTHING_TO_DO);
         // The daemon names one request, which may be listed already.
         let is_new = |said: &String| !requests().any(|request| said.ends_with(&request.why));
-        waits.extend(said.map(|said| in_a_page(said)).filter(is_new));
+        waits.extend(said.map(|said| without_command_hint(said)).filter(is_new));
     }
     match overview {
         Ok(found) => {
             broken.extend(found.clock_problem.iter().cloned().chain(found.problems()));
-            broken.extend(found.datasets.iter().filter_map(used_up));
+            broken.extend(found.datasets.iter().filter_map(exhausted_warning));
             let none = "no dataset is registered: `agency-node dataset add` registers one";
             waits.extend(found.datasets.is_empty().then(|| none.to_owned()));
         }
@@ -70,7 +71,7 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
     let request = |for_steward: bool, word: &'static str| {
         requests().filter(move |request| request.for_steward == for_steward).map(move |request| {
             html! {
-                (badge(if for_steward { Tone::Waits } else { Tone::Plain }, word)) " "
+                (badge(if for_steward { Tone::Waiting } else { Tone::Plain }, word)) " "
                 a href={ "/requests/" (request.job) } {
                     @if request.kind != "job" { (request.kind) ": " }
                     (request.name)
@@ -94,7 +95,7 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
 }
 
 /// Returns a warning if an offered dataset has no budget left.
-fn used_up(dataset: &DatasetState) -> Option<String> {
+fn exhausted_warning(dataset: &DatasetState) -> Option<String> {
     let budget =
         dataset.budget.as_ref().filter(|budget| dataset.is_offered() && !budget.unprotected)?;
     (budget.left <= 0.0).then(|| {
@@ -106,30 +107,31 @@ fn used_up(dataset: &DatasetState) -> Option<String> {
 }
 
 /// Returns a warning if the renewal of the node's certificate is overdue.
-fn overdue(dir: &DataDir, config: &Config) -> Option<String> {
+fn renewal_warning(dir: &DataDir, config: &Config) -> Option<String> {
     let credentials = dir.credentials(config).ok()?;
     let now = SystemTime::now();
     // An external authority renews on its own schedule.
     if config.tls.is_some() && now < credentials.not_after().ok()? {
-        crate::monitoring::notices::end_if_near(dir, config, now)?;
+        crate::monitoring::notifications::upcoming_expiry(dir, config, now)?;
     }
     let late = now.duration_since(credentials.renewal_due().ok()?).ok()?;
     let end = certificate::utc(credentials.not_after().ok()?);
-    let cure = match config.tls {
+    let remedy = match config.tls {
         Some(_) => "the agency's own authority has to renew it",
         None => "its renewal is overdue, and the daemon's log says why",
     };
-    (late > PATIENCE).then(|| format!("the node's certificate is valid until {end}; {cure}"))
+    (late > RENEWAL_GRACE_PERIOD)
+        .then(|| format!("the node's certificate is valid until {end}; {remedy}"))
 }
 
-fn numbers(overview: &Overview) -> Markup {
+fn summary_tiles(overview: &Overview) -> Markup {
     let tile = |number: String, words: &str, address: &str| Tile {
         number,
         words: words.to_owned(),
         address: address.to_owned(),
     };
     let to_decide = overview.requests.iter().filter(|request| request.for_steward).count();
-    let running = overview.jobs.len() + overview.questions.len();
+    let running = overview.jobs.len() + overview.queries.len();
     let mut all = vec![
         tile(to_decide.to_string(), "to decide", "/requests"),
         tile(running.to_string(), "running here", "/requests"),
@@ -155,44 +157,48 @@ mod tests {
 
     fn daemon(waits: &str) -> Daemon {
         let waits = Some(waits.to_owned());
-        Daemon::Runs(DaemonStatus { connected: true, waits, ..DaemonStatus::default() })
+        Daemon::Running(DaemonStatus { connected: true, waits, ..DaemonStatus::default() })
     }
 
     /// Renders the section for a daemon that reports no problem.
-    async fn said(dir: &DataDir) -> String {
-        attention(&daemon(NOTHING_TO_DO), &look(dir).await, None).into_string()
+    async fn render_attention(dir: &DataDir) -> String {
+        attention(&daemon(NOTHING_TO_DO), &load_overview(dir).await, None).into_string()
     }
 
     #[tokio::test]
     async fn nothing_is_said_only_while_nothing_waits() {
         let (root, dir, job) = waiting().await;
-        let context = async || CommandContext::of(dir.clone()).await.unwrap();
+        let context = async || CommandContext::from_dir(dir.clone()).await.unwrap();
         let link = |word: &str, hash: &str| format!("{word}</span> <a href=\"/requests/{hash}\"");
-        assert!(said(&dir).await.contains(&link("to decide", &job)));
+        assert!(render_attention(&dir).await.contains(&link("to decide", &job)));
         let jane = register(&context().await, "jane").await;
         approve(&context().await, &job, &jane, time::Duration::days(30), None).await.unwrap();
-        assert!(said(&dir).await.contains(&link("waits", &job)), "for its next offer");
+        assert!(render_attention(&dir).await.contains(&link("waits", &job)), "for its next offer");
         record_refusal(&context().await, &job, "another purpose", true).await.unwrap();
-        assert!(said(&dir).await.contains("<p>Nothing.</p>"), "{}", said(&dir).await);
+        assert!(
+            render_attention(&dir).await.contains("<p>Nothing.</p>"),
+            "{}",
+            render_attention(&dir).await
+        );
 
         let quiet = daemon(NOTHING_TO_DO);
         let changed = async |change: fn(&mut Overview)| {
-            let mut overview = look(&dir).await.unwrap();
+            let mut overview = load_overview(&dir).await.unwrap();
             change(&mut overview);
             attention(&quiet, &Ok(overview), None)
         };
         let mut pages = vec![
-            (attention(&Daemon::Down(None), &look(&dir).await, None), "is not running"),
-            (attention(&daemon("<others>"), &look(&dir).await, None), "&lt;others&gt;"),
-            (attention(&quiet, &look(&dir).await, Some("overdue".into())), "overdue"),
+            (attention(&Daemon::Down(None), &load_overview(&dir).await, None), "is not running"),
+            (attention(&daemon("<others>"), &load_overview(&dir).await, None), "&lt;others&gt;"),
+            (attention(&quiet, &load_overview(&dir).await, Some("overdue".into())), "overdue"),
             (attention(&quiet, &Err(anyhow::anyhow!("disk full")), None), "disk full"),
             (changed(|all| all.datasets.clear()).await, "no dataset is registered"),
             (changed(|all| all.datasets[0].budget.as_mut().unwrap().left = 0.0).await, "used up"),
             (changed(|all| all.clock_problem = Some("the clock".into())).await, "the clock"),
-            (changed(|all| all.no_policy = Some("none".into())).await, "no job can run here"),
+            (changed(|all| all.policy_problem = Some("none".into())).await, "no job can run here"),
         ];
         let study = offer(&dir, |_| {}).await;
-        assert!(said(&dir).await.contains(&link("to decide", &study)));
+        assert!(render_attention(&dir).await.contains(&link("to decide", &study)));
         std::fs::remove_file(root.path().join("t.csv")).unwrap();
         pages.push((changed(|_| {}).await, "dataset d: "));
         for (page, words) in pages {

@@ -8,28 +8,28 @@ use maud::html;
 use tributary_render::Section;
 
 use super::decision::{self, Subject};
-use super::{Answer, Here, at_once, in_a_page};
+use super::{PageResult, VisitContext, run_blocking, without_command_hint};
 use crate::approval::briefs;
 use crate::commands::requests::studies::{self, OfferedStudy};
-use crate::commands::requests::{Look, State, look, state_of};
+use crate::commands::requests::{RequestStatus, TableInspection, inspect_table, request_status};
 use crate::commands::support::context::CommandContext;
-use crate::consent::brief::Brief;
-use crate::consent::studies::terms_of;
+use crate::consent::brief::JobBrief;
+use crate::consent::studies::read_terms;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
 
 /// Renders the page.
-pub async fn page(Extension(here): Here, Path(hash): Path<String>) -> Answer {
-    at_once(async {
-        let context = here.context().await?;
+pub async fn page(Extension(visit): VisitContext, Path(hash): Path<String>) -> PageResult {
+    run_blocking(async {
+        let context = visit.context().await?;
         match studies::find(&context, &hash).await.map_err(refused)? {
-            Some(study) => Ok(of_study(&here, &context, &study)),
-            None => of_job(&here, &context, &hash).await,
+            Some(study) => Ok(study_page(&visit, &context, &study)),
+            None => job_page(&visit, &context, &hash).await,
         }
     })
 }
 
-fn of_study(here: &Visit, context: &CommandContext, offered: &OfferedStudy) -> PageContent {
+fn study_page(visit: &Visit, context: &CommandContext, offered: &OfferedStudy) -> PageContent {
     let (brief, state) = (offered.brief(context), offered.state(context));
     let subject = Subject {
         request: &state,
@@ -39,63 +39,70 @@ fn of_study(here: &Visit, context: &CommandContext, offered: &OfferedStudy) -> P
     };
     let main = html! {
         p.lead { (offered.study.purpose) }
-        (stands(&state, &offered.warnings(context)))
-        @for section in briefs::study(&brief) { (section) }
-        (decision::section(here, context, &subject))
+        (status_section(&state, &offered.warnings(context)))
+        @for section in briefs::study_sections(&brief) { (section) }
+        (decision::section(visit, context, &subject))
     };
     PageContent::new(state.name, main)
 }
 
-async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
+async fn job_page(visit: &Visit, context: &CommandContext, hash: &str) -> PageResult {
     let unknown = |error: anyhow::Error| {
         problem(StatusCode::NOT_FOUND, "There is no such request", &format!("{error:#}"))
     };
     let request = context.request(hash).await.map_err(unknown)?;
-    let asked = context.read(&request).map_err(refused)?;
-    let Look { rows, warnings } = look(context, &asked);
-    let (brief, state) = (context.brief_with(&asked, rows), state_of(context, &request));
+    let job = context.parse_job(&request).map_err(refused)?;
+    let TableInspection { rows, warnings } = inspect_table(context, &job);
+    let (brief, state) = (context.brief_with(&job, rows), request_status(context, &request));
     let refusal = context.consent.refusal(&request.job);
     let by_policy = brief.policy.as_ref().map(|why| format!("the policy refuses the job: {why}"));
     let subject = Subject {
         request: &state,
         last_day: None,
         may_bring_networks: false,
-        refused: refusal.map(|no| format!("{no}. That ended the job here permanently")).or(by_policy),
+        refused: refusal
+            .map(|no| format!("{no}. That ended the job here permanently"))
+            .or(by_policy),
     };
     let terms = terms(context, &brief).await.map_err(refused)?;
     let main = html! {
         p.lead { (brief.purpose) }
-        (stands(&state, &warnings))
-        @for section in briefs::job(&brief) { (section) }
+        (status_section(&state, &warnings))
+        @for section in briefs::job_sections(&brief) { (section) }
         (terms)
-        (decision::section(here, context, &subject))
+        (decision::section(visit, context, &subject))
     };
     Ok(PageContent::new(state.name, main))
 }
 
 /// Renders the status section. `warnings` are the table's problems for a job.
-fn stands(state: &State, warnings: &[String]) -> Section {
-    briefs::stands(state.state, &in_a_page(&state.why), &state.first_seen, warnings)
+fn status_section(state: &RequestStatus, warnings: &[String]) -> Section {
+    briefs::status_section(
+        state.state,
+        &without_command_hint(&state.why),
+        &state.first_seen,
+        warnings,
+    )
 }
 
 /// Renders a job's fit to its dataset's terms of use, which is that of its study.
-async fn terms(context: &CommandContext, brief: &Brief) -> anyhow::Result<Section> {
+async fn terms(context: &CommandContext, brief: &JobBrief) -> anyhow::Result<Section> {
     let section = Section::new("Terms of the dataset");
     let offered = match &brief.study {
         Some(named) => studies::find(context, &named.hash).await?,
         None => {
             let terms =
-                terms_of(&context.cards, &brief.data.dataset).map_err(anyhow::Error::msg)?;
+                read_terms(&context.cards, &brief.data.dataset).map_err(anyhow::Error::msg)?;
             return Ok(match terms {
                 Some(terms) => section
-                    .say(format!("{}.", terms.words()))
-                    .say("This job names no study that says how it fits them."),
-                None => section.say("There are none, since the dataset has no card."),
+                    .paragraph(format!("{}.", terms.describe()))
+                    .paragraph("This job names no study that says how it fits them."),
+                None => section.paragraph("There are none, since the dataset has no card."),
             });
         }
     };
     Ok(match offered {
-        Some(offered) => briefs::terms(&offered.brief(context)),
+        Some(offered) => briefs::terms_section(&offered.brief(context)),
         None => section.warn(["The job names a study that is not known here."]),
     })
 }

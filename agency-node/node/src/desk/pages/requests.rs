@@ -6,8 +6,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_render::{Column, table};
 
-use super::{Answer, Here, at_once, in_a_page};
-use crate::commands::requests::{State, listed};
+use super::{PageResult, VisitContext, run_blocking, without_command_hint};
+use crate::commands::requests::{RequestStatus, list_requests};
 use crate::commands::support::context::CommandContext;
 use crate::desk::PageContent;
 use crate::desk::gate::refused;
@@ -21,9 +21,9 @@ pub struct Choice {
 }
 
 /// Renders the page.
-pub async fn page(Extension(here): Here, Query(choice): Query<Choice>) -> Answer {
-    at_once(async {
-        let main = match CommandContext::quiet(&here.desk.dir).await {
+pub async fn page(Extension(visit): VisitContext, Query(choice): Query<Choice>) -> PageResult {
+    run_blocking(async {
+        let main = match CommandContext::load_quietly(&visit.desk.dir).await {
             Ok(context) => list(&context, choice.all == "yes").await.map_err(refused)?,
             // Without a policy nothing runs, and there is nothing to decide.
             Err(problem) => {
@@ -35,10 +35,10 @@ pub async fn page(Extension(here): Here, Query(choice): Query<Choice>) -> Answer
 }
 
 async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
-    let mut requests = listed(context, all).await?;
+    let mut requests = list_requests(context, all).await?;
     // List the requests that need a decision first.
     requests.sort_by_key(|request| request.state != "waits");
-    let columns = ["request", "on", "stands", "since", "why"].map(Column::Words);
+    let columns = ["request", "on", "stands", "since", "why"].map(Column::Text);
     let rows: Vec<Vec<Markup>> = requests.iter().map(row).collect();
     Ok(html! {
         @if rows.is_empty() {
@@ -50,8 +50,8 @@ async fn list(context: &CommandContext, all: bool) -> anyhow::Result<Markup> {
     })
 }
 
-fn row(state: &State) -> Vec<Markup> {
-    let State { kind, hash, first_seen, .. } = state;
+fn row(state: &RequestStatus) -> Vec<Markup> {
+    let RequestStatus { kind, hash, first_seen, .. } = state;
     let kind = if *kind == "job" { String::new() } else { format!("{kind}: ") };
     vec![
         html! {
@@ -61,6 +61,6 @@ fn row(state: &State) -> Vec<Markup> {
         html! { (state.dataset) },
         html! { (state.state) },
         html! { (first_seen) },
-        html! { (in_a_page(&state.why)) },
+        html! { (without_command_hint(&state.why)) },
     ]
 }

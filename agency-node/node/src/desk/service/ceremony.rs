@@ -51,7 +51,8 @@ impl Ceremonies {
     /// Begins one and returns its challenge. An approval gets a nonce first, so that every challenge is unpredictable.
     pub fn begin(&self, mut purpose: Purpose, now: Instant) -> anyhow::Result<[u8; 32]> {
         let mut challenge = [0; 32];
-        aws_lc_rs::rand::fill(&mut challenge).map_err(|_| anyhow!("the system's random number generator failed"))?;
+        aws_lc_rs::rand::fill(&mut challenge)
+            .map_err(|_| anyhow!("the system's random number generator failed"))?;
         if let Purpose::Approval { statement, .. } = &mut purpose {
             statement.nonce = Some(hex::encode(challenge));
             challenge = statement.challenge()?;

@@ -54,7 +54,7 @@ impl Service {
     pub(super) fn new(dir: &DataDir, config: &DeskConfig) -> anyhow::Result<(Self, Option<Tls>)> {
         let files = config.certificate.as_ref().zip(config.key.as_ref());
         let tls = files.map(|(certificate, key)| {
-            web::tls_of(&dir.path().join(certificate), &dir.path().join(key))
+            web::load_tls_config(&dir.path().join(certificate), &dir.path().join(key))
         });
         let tls = tls.transpose().map_err(|problem| anyhow!("[desk]: {problem}"))?;
         let (address, issuer) = (config.address.clone(), config.sign_in.issuer.clone());
@@ -86,7 +86,7 @@ impl Service {
 
 impl Steward {
     /// Returns the steward's name as it appears in the audit log.
-    pub(super) fn in_record(&self) -> String {
+    pub(super) fn audit_log_name(&self) -> String {
         format!("{} at the desk, signed in as subject {}", self.name, self.subject)
     }
 }

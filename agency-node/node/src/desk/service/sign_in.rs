@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use time::OffsetDateTime;
 use tributary_daemon::sign_in::{
-    BEGIN, Claims, Refusal, Returned, SECONDS_AT_PROVIDER, Secret, own_page, subject_key,
+    BEGIN, CallbackParams, Claims, Refusal, SECONDS_AT_PROVIDER, Secret, own_page, subject_key,
 };
 
 use super::ceremony::Ceremonies;
@@ -23,7 +23,7 @@ use crate::desk::{Desk, PageContent};
 /// The page that a person wants to see after signing in.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Wanted {
+pub struct RedirectTarget {
     next: String,
 }
 
@@ -42,14 +42,15 @@ pub fn invitation(next: &str) -> Markup {
 pub(super) async fn begin(
     State(desk): State<Arc<Desk>>,
     headers: HeaderMap,
-    Query(wanted): Query<Wanted>,
+    Query(wanted): Query<RedirectTarget>,
 ) -> Result<Response, PageContent> {
     let (service, next) = (desk.service()?, own_page(&wanted.next));
-    let secret = Secret::draw().map_err(|why| stays_out(service, &Refusal::Here(why), next))?;
-    let cookie = Secret::of(format!("{}:{next}", secret.reveal()));
+    let secret =
+        Secret::generate().map_err(|why| refusal_page(service, &Refusal::Internal(why), next))?;
+    let cookie = Secret::new(format!("{}:{next}", secret.reveal()));
     let has_signed_out = service.signed_out.read(&headers).is_some();
-    let provider = service.provider.begin(Secret::of(cookie.reveal()), has_signed_out).await;
-    let provider = provider.map_err(|refusal| stays_out(service, &refusal, next))?;
+    let provider = service.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
+    let provider = provider.map_err(|refusal| refusal_page(service, &refusal, next))?;
     Ok(service.begun.set(cookie.reveal(), SECONDS_AT_PROVIDER, Redirect::to(&provider)))
 }
 
@@ -57,23 +58,24 @@ pub(super) async fn begin(
 pub(super) async fn back(
     State(desk): State<Arc<Desk>>,
     headers: HeaderMap,
-    Query(returned): Query<Returned>,
+    Query(returned): Query<CallbackParams>,
 ) -> Result<Response, PageContent> {
     let service = desk.service()?;
-    let cookie = service.begun.read(&headers).map(Secret::of);
-    let cookie = cookie.ok_or_else(|| stays_out(service, &Refusal::NotBegun, "/"))?;
+    let cookie = service.begun.read(&headers).map(Secret::new);
+    let cookie = cookie.ok_or_else(|| refusal_page(service, &Refusal::UnknownSignIn, "/"))?;
     let next = own_page(cookie.reveal().split_once(':').map_or("", |(_, next)| next)).to_owned();
     let signed_in = service.provider.finish(cookie, returned).await;
     let steward = signed_in.and_then(|(claims, _)| admit(&desk, service, claims));
-    let steward = steward.map_err(|refusal| stays_out(service, &refusal, &next))?;
+    let steward = steward.map_err(|refusal| refusal_page(service, &refusal, &next))?;
     tracing::info!(steward = %steward.name, subject = %steward.subject, "signed in by the provider");
     // After a redirection the browser would count the next page as opened by the provider, and withhold the session's cookie.
     let main =
         html! { p { "You are signed in as " (steward.name) "." } p { a href=(next) { "Go on" } } };
     let page = ([(REFRESH, format!("0; url={next}"))], PageContent::new("Signed in", main));
-    let answer = desk.sessions.enter_with(&headers, Some(Arc::new(steward)), page.into_response());
-    let answer = answer.map_err(|why| stays_out(service, &Refusal::Here(why), &next))?;
-    Ok(service.signed_out.forget(service.begun.forget(answer)))
+    let answer =
+        desk.sessions.sign_in_with(&headers, Some(Arc::new(steward)), page.into_response());
+    let answer = answer.map_err(|why| refusal_page(service, &Refusal::Internal(why), &next))?;
+    Ok(service.signed_out.clear(service.begun.clear(answer)))
 }
 
 /// Ends the sessions of the person whom a logout token names (OpenID Connect Back-Channel Logout).
@@ -99,7 +101,7 @@ pub(super) async fn logout_by_provider(
 fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refusal> {
     let Claims { subject, email, user_info_failure, .. } = claims;
     let name = service.steward_of(&desk.dir, &subject, &email);
-    let Some(name) = name.map_err(|error| Refusal::Here(format!("{error:#}")))? else {
+    let Some(name) = name.map_err(|error| Refusal::Internal(format!("{error:#}")))? else {
         let address = if email.is_empty() { "no verified address" } else { &email };
         return Err(user_info_failure.unwrap_or_else(|| {
             Refusal::NotAdmitted(format!(
@@ -114,9 +116,9 @@ fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refu
 }
 
 /// The page that says why a person is not signed in.
-fn stays_out(service: &Service, refusal: &Refusal, next: &str) -> PageContent {
+fn refusal_page(service: &Service, refusal: &Refusal, next: &str) -> PageContent {
     // An unsolicited callback is not worth logging.
-    if *refusal != Refusal::NotBegun {
+    if *refusal != Refusal::UnknownSignIn {
         service.provider.log(refusal, None);
     }
     let main = html! { p.problem { (refusal.to_string()) } (invitation(next)) };

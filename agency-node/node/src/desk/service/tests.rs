@@ -10,7 +10,7 @@ use super::*;
 use crate::commands::requests::decide::record_refusal;
 use crate::commands::steward::{add_passkey, remove_passkey};
 use crate::consent::Verdict;
-use crate::desk::Listening;
+use crate::desk::DeskServer;
 use crate::desk::tests::{Site, check_form, header, read, status};
 use crate::fixtures::authenticator::Authenticator;
 use crate::fixtures::steward::{offer, waiting};
@@ -33,7 +33,7 @@ async fn signed_in(dir: &DataDir, name: &str) -> Site {
         std::fs::write(dir.config_file(), settings + SECTION).unwrap();
     }
     let listening =
-        Listening::service(dir.clone(), &dir.config().unwrap().desk.unwrap()).await.unwrap();
+        DeskServer::bind_service(dir.clone(), &dir.config().unwrap().desk.unwrap()).await.unwrap();
     let (name, subject) = (name.to_owned(), format!("subject-of-{name}"));
     let steward = Steward {
         name,
@@ -42,7 +42,8 @@ async fn signed_in(dir: &DataDir, name: &str) -> Site {
         since: 0,
         ceremonies: Ceremonies::default(),
     };
-    let answer = listening.desk.sessions.enter(&HeaderMap::new(), Some(Arc::new(steward))).unwrap();
+    let answer =
+        listening.desk.sessions.sign_in(&HeaderMap::new(), Some(Arc::new(steward))).unwrap();
     let cookie =
         answer.headers()[SET_COOKIE].to_str().unwrap().split(';').next().unwrap().to_owned();
     let (host, socket) = (listening.desk.host.clone(), listening.listener.local_addr().unwrap());
@@ -102,7 +103,7 @@ async fn ask_to_approve(site: &Site, dir: &DataDir, hash: &str) -> String {
 
 async fn is_granted(dir: &DataDir, job: &str) -> bool {
     let context = read(dir).await;
-    let job = context.read(&context.request(job).await.unwrap()).unwrap();
+    let job = context.parse_job(&context.request(job).await.unwrap()).unwrap();
     matches!(context.verdict(&job, &context.consent), Verdict::Granted(_))
 }
 
@@ -131,7 +132,7 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
     assert!(is_granted(&dir, &job).await);
     let lines = read(&dir).await.storage.audit_lines().await.unwrap();
     assert!(lines.last().unwrap().contains("authenticator_data"));
-    audit::check(&lines, &dir.identity().unwrap().verifying_key(), None).unwrap();
+    audit::verify_log(&lines, &dir.identity().unwrap().verifying_key(), None).unwrap();
 
     let fields = [("what", "take-back"), ("take_back_reason", "too early")];
     assert_eq!(status(&jane.form(&format!("/requests/{job}"), &fields).await), 200);

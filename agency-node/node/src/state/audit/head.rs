@@ -138,11 +138,11 @@ impl HeadFile {
     /// Describes the mismatch and its remedy.
     pub fn check(
         &self,
-        kept: Option<Head>,
+        stored: Option<Head>,
         length: u64,
         hash_at: Option<&str>,
     ) -> Result<(), HeadError> {
-        let Some(head) = kept else {
+        let Some(head) = stored else {
             // The file may also be missing after a crash between the first entry and its write.
             return if length <= 1 {
                 Ok(())

@@ -9,10 +9,10 @@ use std::fmt;
 
 use tributary_ledger::{Entry, Head};
 use tributary_secagg::hash;
-use tributary_wire::session::BookMark;
+use tributary_wire::session::LedgerMark;
 
-use crate::book::Book;
-use crate::state::anchor::head_after;
+use crate::budget_ledger::BudgetLedger;
+use crate::state::ledger_head::head_after;
 use crate::state::storage::{Storage, StorageError};
 
 /// The remedy for every kind of halt.
@@ -35,35 +35,35 @@ pub struct Halt {
 
 impl Halt {
     /// Creates the halt for a node that another copy has replaced, with the aggregator's message.
-    pub fn replaced(said: &str) -> Self {
-        Self { why: Some(format!("{said}. {ADVICE}")), ..Self::default() }
+    pub fn replaced(message: &str) -> Self {
+        Self { why: Some(format!("{message}. {ADVICE}")), ..Self::default() }
     }
 
     /// Creates the halt for a reported ledger that is not a prefix of this one, which has `own` entries.
-    fn behind(known: BookMark, own: u64) -> Self {
-        let heard = known.entries;
-        let found = match own < heard {
+    fn behind(known: LedgerMark, own: u64) -> Self {
+        let reported = known.entries;
+        let found = match own < reported {
             true => format!("this one has {own}"),
-            false => format!("entry {} of this one differs", heard.saturating_sub(1)),
+            false => format!("entry {} of this one differs", reported.saturating_sub(1)),
         };
         let why = format!(
-            "the aggregator has seen a budget ledger of this agency with {heard} entries, and {found}: an older \
+            "the aggregator has seen a budget ledger of this agency with {reported} entries, and {found}: an older \
              state was restored, or a copy of it has run elsewhere. {ADVICE}. If neither is possible, ask the \
              central team what happened there"
         );
-        Self { why: Some(why), entries: Some(heard), mark: Some(known.mark) }
+        Self { why: Some(why), entries: Some(reported), mark: Some(known.mark) }
     }
 
     /// Returns the resolved halt. `counted` is the other ledger, if it was absorbed. Returns `None` if that ledger
     /// differs from the reported one or is shorter.
-    fn settled(&self, marks: &Marks, counted: Option<&[Entry]>) -> Option<Self> {
+    fn resolved(&self, marks: &Marks, counted: Option<&[Entry]>) -> Option<Self> {
         let (mut entries, mark) = (self.entries, self.mark);
         if let Some(counted) = counted {
             match mark {
                 Some(_) => {
                     let at = usize::try_from(entries?.checked_sub(1)?).ok()?;
                     let head = head_after(counted.get(at)?);
-                    if Some(marks.of(&head).mark) != mark {
+                    if Some(marks.mark(&head).mark) != mark {
                         return None;
                     }
                 }
@@ -75,7 +75,7 @@ impl Halt {
     }
 
     /// Returns whether an operator's resolution covers the ledger that the aggregator reports.
-    fn covers(&self, known: &BookMark) -> bool {
+    fn covers(&self, known: &LedgerMark) -> bool {
         match self.mark {
             _ if self.why.is_some() => false,
             Some(mark) => mark == known.mark,
@@ -98,50 +98,50 @@ impl fmt::Debug for Marks {
 
 impl Marks {
     /// Loads this node's salt, which copies of its state share.
-    pub async fn of_node(storage: &Storage) -> Result<Self, StorageError> {
+    pub async fn load(storage: &Storage) -> Result<Self, StorageError> {
         Ok(Self { salt: storage.salt().await? })
     }
 
     /// Returns a head's mark, which only holders of the salt can recognise.
-    pub fn of(&self, head: &Head) -> BookMark {
+    pub fn mark(&self, head: &Head) -> LedgerMark {
         let (entries, parts) = (head.length, [&self.salt, head.hash.as_bytes()]);
-        BookMark { entries, mark: hash("tributary/book-mark/v1", &parts).0 }
+        LedgerMark { entries, mark: hash("tributary/book-mark/v1", &parts).0 }
     }
 }
 
 /// The ledger head that was reported to the aggregator in this session.
 #[derive(Debug, Default)]
-pub struct ToldBook {
+pub struct ReportedHead {
     marks: Option<Marks>,
     /// Whether the head may be reported. An unchecked report could overwrite the aggregator's record of a longer
     /// ledger.
     is_checked: bool,
-    told: Option<BookMark>,
+    last_sent: Option<LedgerMark>,
 }
 
-impl ToldBook {
+impl ReportedHead {
     /// Creates a state with nothing reported.
     pub fn new(marks: Marks) -> Self {
         Self { marks: Some(marks), ..Self::default() }
     }
 
     /// Starts a session and returns the mark for its hello frame.
-    pub fn begin(&mut self, book: &Book) -> Option<BookMark> {
-        (self.is_checked, self.told) = (false, None);
-        Some(self.marks.as_ref()?.of(book.head()))
+    pub fn start_session(&mut self, ledger: &BudgetLedger) -> Option<LedgerMark> {
+        (self.is_checked, self.last_sent) = (false, None);
+        Some(self.marks.as_ref()?.mark(ledger.head()))
     }
 
     /// Records that [`check`] has compared the ledger with the aggregator's record.
-    pub fn checked(&mut self) {
+    pub fn mark_checked(&mut self) {
         self.is_checked = true;
     }
 
     /// Returns the ledger's mark if it has changed. A ledger without any release is not reported, so that setting up a
     /// node again before its first job causes no halt.
-    pub fn news(&mut self, book: &Book) -> Option<BookMark> {
-        let may_tell = self.is_checked && book.has_released();
-        let now = self.marks.as_ref().filter(|_| may_tell)?.of(book.head());
-        (self.told.replace(now) != Some(now)).then_some(now)
+    pub fn next_update(&mut self, ledger: &BudgetLedger) -> Option<LedgerMark> {
+        let may_tell = self.is_checked && ledger.has_released();
+        let now = self.marks.as_ref().filter(|_| may_tell)?.mark(ledger.head());
+        (self.last_sent.replace(now) != Some(now)).then_some(now)
     }
 }
 
@@ -153,14 +153,14 @@ impl ToldBook {
 pub async fn check(
     storage: &Storage,
     marks: &Marks,
-    known: Option<BookMark>,
+    known: Option<LedgerMark>,
     own: u64,
 ) -> Result<Option<String>, StorageError> {
     let acted = storage.halt().await?;
     let is_here = match known {
         None => true,
         Some(known) => {
-            storage.heads_at(known.entries).await?.iter().any(|head| marks.of(head) == known)
+            storage.heads_at(known.entries).await?.iter().any(|head| marks.mark(head) == known)
         }
     };
     let Some(known) = known.filter(|_| !is_here) else {
@@ -183,28 +183,28 @@ pub async fn check(
 ///
 /// # Errors
 /// From the database.
-pub async fn settle(storage: &Storage, counted: Option<&[Entry]>) -> Result<bool, StorageError> {
-    settle_up_to(storage, counted, None).await
+pub async fn resolve(storage: &Storage, counted: Option<&[Entry]>) -> Result<bool, StorageError> {
+    resolve_up_to(storage, counted, None).await
 }
 
-/// Like [`settle`], but limited to `own` entries if no other ledger was reported. A longer ledger that is reported
+/// Like [`resolve`], but limited to `own` entries if no other ledger was reported. A longer ledger that is reported
 /// later causes a new halt.
 ///
 /// # Errors
 /// From the database.
-pub async fn settle_up_to(
+pub async fn resolve_up_to(
     storage: &Storage,
     counted: Option<&[Entry]>,
     own: Option<u64>,
 ) -> Result<bool, StorageError> {
     let halt = storage.halt().await?;
     if let Some(counted) = counted {
-        storage.note_counted(counted).await?;
+        storage.store_absorbed_heads(counted).await?;
         if halt.is_none() {
             return Ok(true);
         }
     }
-    let settled = halt.unwrap_or_default().settled(&Marks::of_node(storage).await?, counted);
+    let settled = halt.unwrap_or_default().resolved(&Marks::load(storage).await?, counted);
     let settled = settled.map(|halt| Halt { entries: halt.entries.or(own), ..halt });
     if settled.is_some() {
         storage.set_halt(settled.as_ref()).await?;

@@ -10,10 +10,10 @@ use tributary_ledger::{Chain, Entry, Head};
 use tributary_secagg::Identity;
 
 use super::consent::{Change, apply};
-use super::{Storage, StorageError, signed};
-use crate::state::anchor::head_after;
+use super::{Storage, StorageError, to_sql_integer};
 use crate::state::audit::Event;
 use crate::state::audit::head::{HeadError, HeadFile};
+use crate::state::ledger_head::head_after;
 
 impl Storage {
     /// Appends an audit event and applies a change in the same transaction.
@@ -27,10 +27,10 @@ impl Storage {
         change: Change<'_>,
     ) -> Result<(), StorageError> {
         let mut appender = Appender::lock(self).await?;
-        let mut both = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        appender.append(&mut both, at, event).await?;
-        apply(&mut both, change).await?;
-        both.commit().await?;
+        let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        appender.append(&mut transaction, at, event).await?;
+        apply(&mut transaction, change).await?;
+        transaction.commit().await?;
         appender.finish(Flush::Now)
     }
 
@@ -59,23 +59,23 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn audit_part(
+    pub async fn audit_range(
         &self,
         first: i64,
-        most: u32,
+        limit: u32,
     ) -> Result<Vec<(i64, String)>, StorageError> {
         let select =
             "SELECT sequence, line FROM audit WHERE sequence >= ? ORDER BY sequence LIMIT ?";
-        Ok(sqlx::query_as(select).bind(first).bind(most).fetch_all(&self.pool).await?)
+        Ok(sqlx::query_as(select).bind(first).bind(limit).fetch_all(&self.pool).await?)
     }
 
     /// Returns the latest lines of the audit log, newest last.
     ///
     /// # Errors
     /// From the database.
-    pub async fn audit_tail(&self, most: u32) -> Result<Vec<String>, StorageError> {
+    pub async fn audit_tail(&self, limit: u32) -> Result<Vec<String>, StorageError> {
         let select = "SELECT line FROM audit ORDER BY sequence DESC LIMIT ?";
-        let rows = sqlx::query_scalar(select).bind(most).fetch_all(&self.pool).await?;
+        let rows = sqlx::query_scalar(select).bind(limit).fetch_all(&self.pool).await?;
         Ok(rows.into_iter().rev().collect())
     }
 
@@ -84,9 +84,9 @@ impl Storage {
     /// # Errors
     /// What is wrong, with what to do.
     pub async fn check_audit(&self) -> Result<(), StorageError> {
-        let _lock = locked(&self.audit_head).await?;
+        let _lock = acquire_lock(&self.audit_head).await?;
         let mut connection = self.pool.acquire().await?;
-        newest(&mut connection, &self.audit_head).await.map(drop)
+        checked_head(&mut connection, &self.audit_head).await.map(drop)
     }
 
     /// Records a gap in a log with lost entries, so that it can continue.
@@ -95,9 +95,9 @@ impl Storage {
     /// Fails if the log is complete, or the entry cannot be written.
     pub async fn record_gap(&self, at: &str, reason: &str, by: &str) -> Result<Head, StorageError> {
         let lost = {
-            let _lock = locked(&self.audit_head).await?;
+            let _lock = acquire_lock(&self.audit_head).await?;
             let mut connection = self.pool.acquire().await?;
-            match newest(&mut connection, &self.audit_head).await {
+            match checked_head(&mut connection, &self.audit_head).await {
                 Ok(_) => return Err(StorageError::AuditWhole),
                 Err(StorageError::AuditHead(HeadError::Behind { head, .. })) => head,
                 Err(StorageError::AuditHead(HeadError::Missing { .. })) => Head::default(),
@@ -127,7 +127,7 @@ impl<'a> Appender<'a> {
     pub(super) async fn lock(storage: &'a Storage) -> Result<Self, StorageError> {
         let signer = storage.signer.as_deref().ok_or(StorageError::NoSigner)?;
         let file = &storage.audit_head;
-        Ok(Self { signer, file, chain: None, _lock: locked(file).await? })
+        Ok(Self { signer, file, chain: None, _lock: acquire_lock(file).await? })
     }
 
     pub(super) async fn append(
@@ -138,9 +138,9 @@ impl<'a> Appender<'a> {
     ) -> Result<(), StorageError> {
         let chain = match &mut self.chain {
             Some(chain) => chain,
-            none => none.insert(Chain::resume(newest(to, self.file).await?)),
+            none => none.insert(Chain::resume(checked_head(to, self.file).await?)),
         };
-        let at = later(to, at).await?;
+        let at = monotonic_time(to, at).await?;
         let body = event.to_body().map_err(|error| StorageError::Corrupt(error.to_string()))?;
         let entry = chain.append(&at, &event.kind(), body, |bytes| self.signer.sign(bytes));
         insert(to, &entry.map_err(|e| StorageError::Corrupt(e.to_string()))?).await
@@ -153,7 +153,7 @@ impl<'a> Appender<'a> {
 }
 
 /// Takes the lock, blocking on another thread, because its holder may be waiting for this one.
-async fn locked(head: &HeadFile) -> Result<std::fs::File, StorageError> {
+async fn acquire_lock(head: &HeadFile) -> Result<std::fs::File, StorageError> {
     if let Some(lock) = head.try_lock() {
         return Ok(lock);
     }
@@ -165,17 +165,17 @@ async fn locked(head: &HeadFile) -> Result<std::fs::File, StorageError> {
 }
 
 /// Returns the log's head after checking it against the head file.
-async fn newest(from: &mut SqliteConnection, file: &HeadFile) -> Result<Head, StorageError> {
+async fn checked_head(from: &mut SqliteConnection, file: &HeadFile) -> Result<Head, StorageError> {
     let last = "SELECT line FROM audit ORDER BY sequence DESC LIMIT 1";
     let last = sqlx::query_scalar(last).fetch_optional(&mut *from).await?;
     let head = head_of(last)?.unwrap_or_default();
-    let kept = file.read()?;
-    let at = match &kept {
-        Some(kept) if *kept == head => Some(kept.hash.clone()),
-        Some(kept) => hash_at(from, kept.length).await?,
+    let stored = file.read()?;
+    let at = match &stored {
+        Some(stored) if *stored == head => Some(stored.hash.clone()),
+        Some(stored) => hash_at(from, stored.length).await?,
         None => None,
     };
-    file.check(kept, head.length, at.as_deref())?;
+    file.check(stored, head.length, at.as_deref())?;
     Ok(head)
 }
 
@@ -197,20 +197,20 @@ fn head_of(line: Option<String>) -> Result<Option<Head>, StorageError> {
 async fn insert(to: &mut SqliteConnection, entry: &Entry) -> Result<(), StorageError> {
     let line = entry.to_line().map_err(|e| StorageError::Corrupt(e.to_string()))?;
     let insert = sqlx::query("INSERT INTO audit (sequence, line) VALUES (?, ?)");
-    insert.bind(signed(entry.sequence, "audit sequence")?).bind(line).execute(to).await?;
+    insert.bind(to_sql_integer(entry.sequence, "audit sequence")?).bind(line).execute(to).await?;
     Ok(())
 }
 
 /// The later of a time and the highest that was seen; both are in one form and compare as text.
-async fn later(to: &mut SqliteConnection, at: &str) -> Result<String, StorageError> {
-    super::consent::saw(to, at).await?;
+async fn monotonic_time(to: &mut SqliteConnection, at: &str) -> Result<String, StorageError> {
+    super::consent::advance_clock(to, at).await?;
     Ok(sqlx::query_scalar("SELECT highest FROM clock").fetch_one(to).await?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::enrolled;
+    use crate::fixtures::enrolled_data_dir;
     use crate::state::audit;
 
     const AT: &str = "2026-01-01T00:00:00Z";
@@ -226,7 +226,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_cut_end_is_noticed_stops_everything_and_can_only_be_gone_on_with_in_the_open() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         for n in 0..4 {
             storage.record(AT, &event(n), Change::None).await.unwrap();
@@ -242,10 +242,10 @@ mod tests {
         storage.check_audit().await.unwrap();
         let key = dir.identity().unwrap().verifying_key();
         let lines = storage.audit_lines().await.unwrap();
-        let checked = audit::check(&lines, &key, storage.audit_head.read().unwrap().as_ref());
+        let checked = audit::verify_log(&lines, &key, storage.audit_head.read().unwrap().as_ref());
         assert_eq!(checked.unwrap().gaps, 1);
         // A head recorded before the truncation is no longer in the log.
-        assert!(audit::check(&lines, &key, Some(&lost)).is_err());
+        assert!(audit::verify_log(&lines, &key, Some(&lost)).is_err());
         // Without the head file, truncation cannot be detected.
         std::fs::remove_file(storage.audit_head.path()).unwrap();
         let error = storage.check_audit().await.unwrap_err().to_string();
@@ -256,7 +256,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_crash_between_database_and_head_file_loses_nothing() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         storage.record(AT, &event(0), Change::None).await.unwrap();
         let before = storage.audit_head.read().unwrap().unwrap();
@@ -269,7 +269,7 @@ mod tests {
 
     #[tokio::test]
     async fn daemon_and_commands_append_to_one_chain() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         // Enrolment creates the database without concurrent writers.
         dir.storage().await.unwrap().close().await;
         let write = |from: u32| {
@@ -286,12 +286,12 @@ mod tests {
         let lines = storage.audit_lines().await.unwrap();
         assert_eq!(lines.len(), 45);
         let key = dir.identity().unwrap().verifying_key();
-        audit::check(&lines, &key, storage.audit_head.read().unwrap().as_ref()).unwrap();
+        audit::verify_log(&lines, &key, storage.audit_head.read().unwrap().as_ref()).unwrap();
     }
 
     #[tokio::test]
     async fn times_in_the_record_never_go_back_and_a_failed_change_leaves_no_entry() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         storage.record("2026-05-01T00:00:00Z", &event(0), Change::None).await.unwrap();
         storage.record(AT, &event(1), Change::None).await.unwrap();
@@ -302,7 +302,7 @@ mod tests {
         let row = crate::consent::PeerRow {
             agency: "b".into(),
             fingerprint: "f".into(),
-            how: "operator".into(),
+            origin: "operator".into(),
             added: AT.into(),
         };
         storage.record(AT, &event(2), Change::Pin(&row)).await.unwrap();
@@ -313,7 +313,7 @@ mod tests {
 
     #[tokio::test]
     async fn versions_of_datasets_are_found_without_the_lines_about_rounds() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         for n in 0..6 {
             let (dataset, was, is) = ("d".to_owned(), n.to_string(), (n + 1).to_string());
@@ -321,21 +321,21 @@ mod tests {
                 if n % 3 == 1 { Event::DatasetChanged { dataset, was, is } } else { event(n) };
             storage.record(AT, &next, Change::None).await.unwrap();
         }
-        let lines = storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await.unwrap();
+        let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await.unwrap();
         assert_eq!((lines.len(), &audit::dataset_versions(&lines).unwrap()["d"][..]), (2, "5"));
-        let both = [audit::ABOUT_DATASETS, "\"round\":3"];
-        assert_eq!(storage.audit_lines_with(&both).await.unwrap().len(), 3);
+        let transaction = [audit::DATASET_EVENT_MARKER, "\"round\":3"];
+        assert_eq!(storage.audit_lines_with(&transaction).await.unwrap().len(), 3);
         sqlx::query("UPDATE audit SET line = 'cut' WHERE sequence = 0")
             .execute(&storage.pool)
             .await
             .unwrap();
-        let lines = storage.audit_lines_with(&[audit::ABOUT_DATASETS]).await.unwrap();
+        let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await.unwrap();
         assert!(audit::dataset_versions(&lines).is_err(), "a broken line may have named one");
     }
 
     #[tokio::test]
     async fn a_signature_is_verified_once_and_a_later_change_is_still_seen() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let (storage, key) =
             (dir.storage().await.unwrap(), dir.identity().unwrap().verifying_key());
         let record = async |rounds: std::ops::Range<u32>| {
@@ -343,13 +343,13 @@ mod tests {
                 storage.record(AT, &event(n), Change::None).await.unwrap();
             }
         };
-        let mut known = crate::desk::verified::Verified::default();
+        let mut known = crate::desk::audit_verifier::AuditVerifier::default();
         for (rounds, length) in [(0..7, 7), (7..7, 7), (7..9, 9)] {
             record(rounds).await;
             let checked = known.update(&storage, &key).await.unwrap();
             assert_eq!(
                 checked,
-                audit::check(&storage.audit_lines().await.unwrap(), &key, None).unwrap()
+                audit::verify_log(&storage.audit_lines().await.unwrap(), &key, None).unwrap()
             );
             assert_eq!((checked.head.length, known.signatures), (length, length));
         }

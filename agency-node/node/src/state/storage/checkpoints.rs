@@ -15,7 +15,7 @@ impl Storage {
     pub async fn checkpoints(&self, job: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
         let select = "SELECT length, head, signature, conflict FROM checkpoint WHERE job = ? ORDER BY length, rowid";
         let rows = sqlx::query(select).bind(job).fetch_all(&self.pool).await?;
-        rows.iter().map(kept).collect()
+        rows.iter().map(parse_checkpoint).collect()
     }
 
     /// Hashes of the jobs of which there are checkpoints.
@@ -29,7 +29,7 @@ impl Storage {
     }
 }
 
-fn kept(row: &SqliteRow) -> Result<StoredCheckpoint, StorageError> {
+fn parse_checkpoint(row: &SqliteRow) -> Result<StoredCheckpoint, StorageError> {
     let corrupt = || StorageError::Corrupt("checkpoint".into());
     let (head, signature): (Vec<u8>, Vec<u8>) = (row.try_get(1)?, row.try_get(2)?);
     Ok(StoredCheckpoint {

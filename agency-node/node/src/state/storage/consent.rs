@@ -1,15 +1,15 @@
 //! Stores stewards, requests, decisions, pinned keys and the latest observed time.
 //!
-//! Like the rest of the storage, this module does not interpret them. [`judge`](crate::consent::judge) decides whether
-//! an approval is valid.
+//! Like the rest of the storage, this module does not interpret them. [`judge_job`](crate::consent::judge_job) decides
+//! whether an approval is valid.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_data::mapping::Mapping;
 use tributary_secagg::VerifyingKey;
 
-use super::{DatasetRow, PasskeyRow, Storage, StorageError, WithdrawnRow, signed};
+use super::{DatasetRow, PasskeyRow, Storage, StorageError, WithdrawnRow, to_sql_integer};
 use crate::consent::{
-    Consent, Decision, MAX_WAITING, MadeColumns, PeerRow, RequestRow, StewardRow,
+    Consent, Decision, DerivedColumns, MAX_WAITING, PeerRow, RequestRow, StewardRow,
 };
 
 /// A change that is committed together with an audit event.
@@ -37,7 +37,7 @@ pub enum Change<'a> {
         decision: &'a Decision,
     },
     /// The client state of a finished job is deleted.
-    Forget(&'a str),
+    DeleteClientState(&'a str),
     /// A dataset is withdrawn.
     Withdraw(&'a WithdrawnRow),
     /// A registered dataset has another mapping.
@@ -63,7 +63,7 @@ pub(super) async fn apply(
     let query = match change {
         Change::None => return Ok(()),
         Change::Withdraw(WithdrawnRow { withdrawal, reason }) => {
-            let seconds = signed(withdrawal.unix_seconds, "time of a withdrawal")?;
+            let seconds = to_sql_integer(withdrawal.unix_seconds, "time of a withdrawal")?;
             let insert = "INSERT INTO withdrawal (dataset, unix_seconds, signature, reason) VALUES (?, ?, ?, ?)";
             let insert = sqlx::query(insert).bind(withdrawal.dataset.as_str()).bind(seconds);
             insert.bind(withdrawal.signature.as_slice()).bind(reason)
@@ -91,10 +91,10 @@ pub(super) async fn apply(
             sqlx::query("INSERT INTO peer (agency, fingerprint, how, added) VALUES (?, ?, ?, ?)")
                 .bind(&row.agency)
                 .bind(&row.fingerprint)
-                .bind(&row.how)
+                .bind(&row.origin)
                 .bind(&row.added)
         }
-        Change::Forget(job) => {
+        Change::DeleteClientState(job) => {
             let rest = "DELETE FROM piece WHERE what = 'own' AND job IN \
                         (SELECT hash FROM job WHERE hash = ? AND outcome IS NOT NULL)";
             sqlx::query(rest).bind(job).execute(&mut *to).await?;
@@ -107,7 +107,7 @@ pub(super) async fn apply(
         }
         Change::Declare { dataset, records } => {
             let update = "UPDATE dataset SET declared_records = ? WHERE name = ?";
-            sqlx::query(update).bind(signed(records, "declared records")?).bind(dataset)
+            sqlx::query(update).bind(to_sql_integer(records, "declared records")?).bind(dataset)
         }
         Change::Unpin(agency) => sqlx::query("DELETE FROM peer WHERE agency = ?").bind(agency),
         Change::Decide { job, decision } => {
@@ -128,7 +128,7 @@ pub(super) async fn apply(
 }
 
 /// Records an observed time, unless a later one is stored.
-pub(super) async fn saw(to: &mut SqliteConnection, at: &str) -> Result<(), StorageError> {
+pub(super) async fn advance_clock(to: &mut SqliteConnection, at: &str) -> Result<(), StorageError> {
     let insert = "INSERT INTO clock (id, highest) VALUES (1, ?) \
                   ON CONFLICT (id) DO UPDATE SET highest = max(highest, excluded.highest)";
     sqlx::query(insert).bind(at).execute(to).await?;
@@ -156,12 +156,12 @@ pub(super) async fn open_request(
 
 /// Returns the columns that a dataset's mapping derives, if any. An unreadable mapping is skipped, since no job can use
 /// it.
-fn made_columns(row: &DatasetRow) -> Option<(String, MadeColumns)> {
+fn derived_columns(row: &DatasetRow) -> Option<(String, DerivedColumns)> {
     let text = row.source.mapping.as_deref().filter(|text| text.contains("columns"))?;
     let mapping = Mapping::parse(text).ok()?;
-    let made = mapping.columns().map(|name| (name.to_owned(), mapping.inputs(name)));
-    let made: MadeColumns = made.collect();
-    (!made.is_empty()).then(|| (row.name.clone(), made))
+    let derived = mapping.columns().map(|name| (name.to_owned(), mapping.inputs(name)));
+    let derived: DerivedColumns = derived.collect();
+    (!derived.is_empty()).then(|| (row.name.clone(), derived))
 }
 
 fn requests(rows: Vec<(String, String, String, Option<String>)>) -> Vec<RequestRow> {
@@ -201,7 +201,7 @@ impl Storage {
                 .collect(),
             peers: peers.collect(),
             studies: self.known_studies().await?,
-            made: self.datasets().await?.iter().filter_map(made_columns).collect(),
+            derived_columns: self.datasets().await?.iter().filter_map(derived_columns).collect(),
             ..Consent::default()
         };
         for (job, text) in rows {
@@ -242,7 +242,8 @@ impl Storage {
     pub async fn peers(&self) -> Result<Vec<PeerRow>, StorageError> {
         let select = "SELECT agency, fingerprint, how, added FROM peer ORDER BY agency";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
-        let peer = |(agency, fingerprint, how, added)| PeerRow { agency, fingerprint, how, added };
+        let peer =
+            |(agency, fingerprint, how, added)| PeerRow { agency, fingerprint, origin: how, added };
         Ok(rows.into_iter().map(peer).collect())
     }
 
@@ -279,9 +280,9 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn saw_time(&self, at: &str) -> Result<(), StorageError> {
+    pub async fn record_time(&self, at: &str) -> Result<(), StorageError> {
         let mut connection = self.pool.acquire().await?;
-        saw(&mut connection, at).await
+        advance_clock(&mut connection, at).await
     }
 
     /// Overwrites the latest observed time, when an operator knows that it was wrong.

@@ -3,8 +3,8 @@
 use tributary_files::Flush;
 use tributary_ledger::Entry;
 
-use super::book::insert_entry;
-use super::{Storage, StorageError, signed};
+use super::ledger::insert_entry;
+use super::{Storage, StorageError, to_sql_integer};
 
 /// A registered dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,8 +42,8 @@ impl Storage {
         row: &DatasetRow,
         entry: Option<&Entry>,
     ) -> Result<(), StorageError> {
-        let declared = signed(row.declared_records, "declared records")?;
-        let mut both = self.pool.begin().await?;
+        let declared = to_sql_integer(row.declared_records, "declared records")?;
+        let mut transaction = self.pool.begin().await?;
         let insert = "INSERT INTO dataset (name, path, declared_records, content, source, mapping) \
                       VALUES (?, ?, ?, ?, ?, ?)";
         sqlx::query(insert)
@@ -53,13 +53,13 @@ impl Storage {
             .bind(&row.content)
             .bind(&row.source.kind)
             .bind(&row.source.mapping)
-            .execute(&mut *both)
+            .execute(&mut *transaction)
             .await?;
         if let Some(entry) = entry {
-            insert_entry(&mut both, entry).await?;
+            insert_entry(&mut transaction, entry).await?;
         }
-        both.commit().await?;
-        self.advance(entry, Flush::Now)
+        transaction.commit().await?;
+        self.advance_head(entry, Flush::Now)
     }
 
     /// Registered datasets by name.

@@ -5,8 +5,8 @@ use sqlx::Row;
 use tributary_ledger::{Entry, Head};
 
 use super::{Storage, StorageError};
-use crate::state::anchor::head_after;
 use crate::state::halt::Halt;
+use crate::state::ledger_head::head_after;
 
 impl Storage {
     /// Returns the active or resolved halt. Normally there is none.
@@ -49,35 +49,35 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn note_counted(&self, book: &[Entry]) -> Result<(), StorageError> {
-        let mut all = self.pool.begin().await?;
-        for Head { length, hash } in book.iter().map(head_after) {
+    pub async fn store_absorbed_heads(&self, ledger: &[Entry]) -> Result<(), StorageError> {
+        let mut transaction = self.pool.begin().await?;
+        for Head { length, hash } in ledger.iter().map(head_after) {
             sqlx::query("INSERT OR IGNORE INTO counted (length, hash) VALUES (?, ?)")
                 .bind(i64::try_from(length).unwrap_or(i64::MAX))
                 .bind(hash)
-                .execute(&mut *all)
+                .execute(&mut *transaction)
                 .await?;
         }
-        Ok(all.commit().await?)
+        Ok(transaction.commit().await?)
     }
 
     /// Returns the heads at `length` of this ledger and of all absorbed ones.
     ///
     /// # Errors
-    /// As [`Storage::book_head`].
+    /// As [`Storage::ledger_head_at`].
     pub async fn heads_at(&self, length: u64) -> Result<Vec<Head>, StorageError> {
         let select = sqlx::query_scalar("SELECT hash FROM counted WHERE length = ?");
         let others = select.bind(i64::try_from(length).unwrap_or(i64::MAX));
         let others: Vec<String> = others.fetch_all(&self.pool).await?;
         let others = others.into_iter().map(|hash| Head { length, hash });
-        Ok(others.chain(self.book_head(length).await?).collect())
+        Ok(others.chain(self.ledger_head_at(length).await?).collect())
     }
 
     /// Returns this ledger's head at `length`, or `None` if it is shorter.
     ///
     /// # Errors
     /// From the database, or if the line is not an entry.
-    pub async fn book_head(&self, length: u64) -> Result<Option<Head>, StorageError> {
+    pub async fn ledger_head_at(&self, length: u64) -> Result<Option<Head>, StorageError> {
         let Some(at) = length.checked_sub(1).and_then(|at| i64::try_from(at).ok()) else {
             return Ok(None);
         };

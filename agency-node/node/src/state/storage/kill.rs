@@ -10,8 +10,8 @@ use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 
 use super::{Durable, Storage};
-use crate::book::{Book, BudgetLimit, ChargeEntry};
-use crate::engine::Record;
+use crate::budget_ledger::{BudgetLedger, BudgetLimit, ChargeEntry};
+use crate::engine::StateChange;
 use crate::fixtures::{charge, cost, wire};
 
 /// Names the directory to the child.
@@ -24,25 +24,25 @@ fn identity() -> Identity {
 
 async fn stored(dir: &Path) -> (Storage, Vec<Entry>) {
     let storage = Storage::open(dir).await.unwrap();
-    storage.check_anchor().await.unwrap();
-    let entries = storage.book().await.unwrap();
+    storage.check_ledger_head().await.unwrap();
+    let entries = storage.ledger_entries().await.unwrap();
     (storage, entries)
 }
 
 /// Charges, persists, sends and marks attempts until the process is killed.
 async fn charge_for_ever(dir: &Path) {
     let (storage, entries) = stored(dir).await;
-    let (mut book, identity) = (Book::replay(&entries).unwrap(), identity());
+    let (mut book, identity) = (BudgetLedger::replay(&entries).unwrap(), identity());
     let curve = tributary_dp::subsampled_gaussian(1.0, 1000.0).unwrap();
     let mut out = std::io::stdout();
     for round in wire::charges(&entries).len() as u32.. {
         let charge = ChargeEntry { payload: format!("{round:x}"), ..charge("j", round) };
         let entry = book.charge("d", charge, Some(&curve), AT, &identity).unwrap();
-        storage.persist(&Record::Book(entry)).await.unwrap();
+        storage.persist(&StateChange::Ledger(entry)).await.unwrap();
         writeln!(out, "left {round}").unwrap();
         out.flush().unwrap();
-        let noted = book.sent("j", (round, 0), AT, &identity).unwrap().unwrap();
-        storage.persist(&Record::Book(noted)).await.unwrap();
+        let noted = book.mark_sent("j", (round, 0), AT, &identity).unwrap().unwrap();
+        storage.persist(&StateChange::Ledger(noted)).await.unwrap();
     }
 }
 
@@ -59,13 +59,13 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
     let dir = tempfile::tempdir().unwrap();
     {
         let (storage, _) = stored(dir.path()).await;
-        let mut book = Book::replay(&[]).unwrap();
+        let mut book = BudgetLedger::replay(&[]).unwrap();
         let (limit, identity) = (BudgetLimit::new(8.0, 1e-6).unwrap(), identity());
         let registered = book.register("d", limit, AT, &identity).unwrap();
-        storage.append_book(&registered).await.unwrap();
+        storage.append_ledger_entry(&registered).await.unwrap();
         let cost = cost(&[(Operation::Training, 1000.0, 50_000)]);
         let granted = book.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
-        storage.append_book(&granted).await.unwrap();
+        storage.append_ledger_entry(&granted).await.unwrap();
         storage.close().await;
     }
     let mut left = Vec::new();
@@ -91,7 +91,7 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         assert!(!child.wait().unwrap().success(), "it was to be killed");
         assert!(count >= kill);
         let (storage, entries) = stored(dir.path()).await;
-        Book::replay(&entries).unwrap();
+        BudgetLedger::replay(&entries).unwrap();
         let charged: Vec<u32> = wire::charges(&entries).iter().map(|c| c.round).collect();
         assert!(left.iter().all(|round| charged.contains(round)), "{left:?} {charged:?}");
         assert!(wire::noted_as_sent(&entries).iter().all(|(round, _)| left.contains(round)));

@@ -6,19 +6,19 @@
 
 mod advice;
 mod audit;
-mod book;
 mod cards;
 mod checkpoints;
 mod consent;
+mod cursors;
 mod datasets;
 mod halt;
+mod ledger;
 mod models;
 mod notifications;
 mod people;
-mod places;
-mod record;
 mod retired;
 mod snapshot;
+mod state_changes;
 mod studies;
 mod withdrawn;
 mod write;
@@ -36,8 +36,8 @@ use tributary_daemon::database::{self, pieces};
 use tributary_secagg::Identity;
 
 use crate::engine::StoredJob;
-use crate::state::anchor::{Anchor, AnchorError};
 use crate::state::audit::head::{HeadError, HeadFile};
+use crate::state::ledger_head::{LedgerHeadError, LedgerHeadFile};
 use crate::state::schema;
 pub use crate::state::schema::FILE;
 
@@ -52,13 +52,13 @@ pub use write::{Durable, Write};
 /// Names of the values that are stored in chunks: the certified state, the initial state and the client state.
 const STATE: &str = "state";
 const START: &str = "start";
-const OWN: &str = "own";
+const CLIENT_STATE: &str = "own";
 
 /// The node's state database.
 #[derive(Debug, Clone)]
 pub struct Storage {
     pool: SqlitePool,
-    anchor: Anchor,
+    ledger_head: LedgerHeadFile,
     audit_head: HeadFile,
     /// Signs entries of the audit log.
     signer: Option<Arc<Identity>>,
@@ -83,7 +83,7 @@ pub enum StorageError {
     Corrupt(String),
     /// The budget ledger is outdated, or its head cannot be written.
     #[error(transparent)]
-    Anchor(#[from] AnchorError),
+    LedgerHead(#[from] LedgerHeadError),
     /// The audit log is outdated, or its head cannot be written.
     #[error(transparent)]
     AuditHead(#[from] HeadError),
@@ -110,7 +110,7 @@ impl From<sqlx::migrate::MigrateError> for StorageError {
 
 impl Storage {
     /// Opens the file in the data directory, makes it if absent, and brings its schema up to date.
-    /// [`Storage::check_anchor`] checks whether its budget ledger is up to date.
+    /// [`Storage::check_ledger_head`] checks whether its budget ledger is up to date.
     ///
     /// # Errors
     /// If it cannot be opened or written, or its schema is newer than this software.
@@ -131,8 +131,14 @@ impl Storage {
         // An idle file connection does not break, and each liveness test costs two thread switches.
         let pool = pool.test_before_acquire(false).connect_with(options).await?;
         database::migrator(schema::STEPS).run(&pool).await?;
-        let (anchor, audit_head) = (Anchor::in_dir(data_dir), HeadFile::in_dir(data_dir));
-        Ok(Self { pool, anchor, audit_head, signer: None, piece: pieces::PIECE })
+        let (anchor, audit_head) = (LedgerHeadFile::in_dir(data_dir), HeadFile::in_dir(data_dir));
+        Ok(Self {
+            pool,
+            ledger_head: anchor,
+            audit_head,
+            signer: None,
+            piece: pieces::MAX_PIECE_BYTES,
+        })
     }
 
     /// Sets the key that signs audit events.
@@ -143,7 +149,7 @@ impl Storage {
 
     /// The data directory.
     pub fn dir(&self) -> &Path {
-        self.anchor.path().parent().unwrap_or(Path::new("."))
+        self.ledger_head.path().parent().unwrap_or(Path::new("."))
     }
 
     /// Checkpoints the write-ahead log and closes the database.
@@ -164,14 +170,14 @@ impl Storage {
     /// The job with this hash, hex; without one, those in progress.
     async fn jobs(&self, hash: Option<&str>) -> Result<Vec<StoredJob>, StorageError> {
         // Read from one snapshot, because a daemon may be writing the next state.
-        let mut all = self.pool.begin().await?;
+        let mut transaction = self.pool.begin().await?;
         let select = "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, hash, start, \
                       held_out FROM job WHERE coalesce(hash = ?, outcome IS NULL) ORDER BY rowid";
-        let rows = sqlx::query(select).bind(hash).fetch_all(&mut *all).await?;
+        let rows = sqlx::query(select).bind(hash).fetch_all(&mut *transaction).await?;
         let mut jobs = Vec::with_capacity(rows.len());
         for row in rows {
             let job: String = row.try_get(7)?;
-            let state = whole(&mut all, (&job, STATE), row.try_get(2)?).await?;
+            let state = read_chunked(&mut transaction, (&job, STATE), row.try_get(2)?).await?;
             let certificate: Option<Vec<u8>> = row.try_get(3)?;
             let (epoch, restart): (Option<i64>, Option<i64>) = (row.try_get(4)?, row.try_get(5)?);
             let answered = match (epoch.map(u32::try_from), restart.map(u8::try_from)) {
@@ -182,10 +188,11 @@ impl Storage {
             jobs.push(StoredJob {
                 manifest: row.try_get(0)?,
                 epoch: row.try_get(1)?,
-                start: whole(&mut all, (&job, START), row.try_get(8)?).await?,
+                start: read_chunked(&mut transaction, (&job, START), row.try_get(8)?).await?,
                 state: state.zip(certificate),
                 answered,
-                client_state: whole(&mut all, (&job, OWN), row.try_get(6)?).await?,
+                client_state: read_chunked(&mut transaction, (&job, CLIENT_STATE), row.try_get(6)?)
+                    .await?,
                 held_out: row.try_get(9)?,
             });
         }
@@ -194,18 +201,18 @@ impl Storage {
 }
 
 /// Converts a number to SQLite's signed integer type.
-fn signed(number: u64, what: &str) -> Result<i64, StorageError> {
+fn to_sql_integer(number: u64, what: &str) -> Result<i64, StorageError> {
     i64::try_from(number).map_err(|_| StorageError::Corrupt(what.to_owned()))
 }
 
 /// Reads a chunked value, given its first chunk.
-async fn whole(
+async fn read_chunked(
     from: &mut SqliteConnection,
-    of: (&str, &str),
+    key: (&str, &str),
     first: Option<Vec<u8>>,
 ) -> Result<Option<Vec<u8>>, sqlx::Error> {
     match first {
-        Some(first) => pieces::read(from, of, first).await.map(Some),
+        Some(first) => pieces::read(from, key, first).await.map(Some),
         None => Ok(None),
     }
 }

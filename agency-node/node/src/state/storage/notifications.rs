@@ -88,8 +88,8 @@ impl Storage {
     pub async fn waiting_jobs(&self) -> Result<Vec<[u8; 32]>, StorageError> {
         let select = "SELECT job FROM request WHERE outcome IS NULL AND job NOT IN (SELECT hash FROM job) \
                       ORDER BY first_seen DESC, job LIMIT ?";
-        let most = i64::try_from(MAX_WAITING_JOBS).unwrap_or(i64::MAX);
-        let rows = sqlx::query_scalar(select).bind(most).fetch_all(&self.pool).await?;
+        let limit = i64::try_from(MAX_WAITING_JOBS).unwrap_or(i64::MAX);
+        let rows = sqlx::query_scalar(select).bind(limit).fetch_all(&self.pool).await?;
         let hash = |text: String| {
             let corrupt = |_| StorageError::Corrupt(format!("hash of a request: {text}"));
             <[u8; 32]>::from_hex(&text).map_err(corrupt)
@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
     use crate::consent::Decision;
-    use crate::engine::Record;
+    use crate::engine::StateChange;
     use crate::state::storage::{Change, Durable as _, consent};
 
     #[tokio::test]
@@ -112,7 +112,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         let requested =
-            || Record::Requested { job: "j".into(), manifest: "{}".into(), at: "now".into() };
+            || StateChange::Requested { job: "j".into(), manifest: "{}".into(), at: "now".into() };
         storage.persist(&requested()).await.unwrap();
         assert_eq!(storage.unanswered().await.unwrap(), 0, "it may wait for the hour");
         assert_eq!(storage.not_notified().await.unwrap(), []);
@@ -127,7 +127,7 @@ mod tests {
         );
         assert_eq!(storage.not_notified().await.unwrap(), [], "once for each request");
         assert_eq!(storage.unanswered().await.unwrap(), 1);
-        let closed = Record::RequestClosed { job: "j".into(), outcome: "cancelled".into() };
+        let closed = StateChange::RequestClosed { job: "j".into(), outcome: "cancelled".into() };
         storage.persist(&closed).await.unwrap();
         assert_eq!(storage.unanswered().await.unwrap(), 0);
     }
@@ -138,7 +138,7 @@ mod tests {
         let storage = Storage::open(dir.path()).await.unwrap();
         let (job, manifest) = ("j".to_owned(), "{}".to_owned());
         let (at, reason) = (String::new(), String::new());
-        let requested = Record::Requested { job, manifest, at: at.clone() };
+        let requested = StateChange::Requested { job, manifest, at: at.clone() };
         storage.persist(&requested).await.unwrap();
         storage.mark_steward_asked("j").await.unwrap();
         storage.mark_notified("j").await.unwrap();
@@ -149,7 +149,8 @@ mod tests {
         consent::apply(&mut connection, change).await.unwrap();
         drop(connection);
         assert_eq!(storage.unanswered().await.unwrap(), 0);
-        let accepted = Record::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
+        let accepted =
+            StateChange::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
         storage.persist(&accepted).await.unwrap();
         // The node judges again, and finds that the decision does not hold any more.
         storage.persist(&requested).await.unwrap();
@@ -167,8 +168,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         let (job, manifest, at) = ("j".to_owned(), "{}".to_owned(), "now".to_owned());
-        let requested = Record::Requested { job: job.clone(), manifest: manifest.clone(), at };
-        let accepted = Record::Accepted { entry: None, job: job.clone(), manifest };
+        let requested = StateChange::Requested { job: job.clone(), manifest: manifest.clone(), at };
+        let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
         for record in [accepted, requested] {
             storage.persist(&record).await.unwrap();
         }
@@ -176,9 +177,9 @@ mod tests {
         storage.mark_steward_asked(&job).await.unwrap();
         assert_eq!(storage.waiting_for_steward().await.unwrap(), [job.as_str()]);
         let entry = Chain::new().append("now", "test", serde_json::Value::Null, |_| [0; 64]);
-        std::fs::create_dir(storage.anchor().path()).unwrap();
+        std::fs::create_dir(storage.ledger_head().path()).unwrap();
         let (entry, outcome) = (Some(entry.unwrap()), "revoked".to_owned());
-        let ended = Record::Ended { entry, job, outcome, keeps: false };
+        let ended = StateChange::Ended { entry, job, outcome, keeps_tensors: false };
         storage.persist(&ended).await.unwrap_err();
         assert!(storage.open_jobs().await.unwrap().is_empty());
         assert_eq!(storage.waiting_for_steward().await.unwrap(), [""; 0]);
@@ -192,13 +193,13 @@ mod tests {
         let storage = Storage::open(dir.path()).await.unwrap();
         for byte in 1..=4_u8 {
             let (job, at) = (hex::encode([byte; 32]), format!("2026-01-0{byte}T00:00:00Z"));
-            let requested = Record::Requested { job, manifest: "{}".into(), at };
+            let requested = StateChange::Requested { job, manifest: "{}".into(), at };
             storage.persist(&requested).await.unwrap();
         }
         let job = |byte: u8| hex::encode([byte; 32]);
-        let closed = Record::RequestClosed { job: job(2), outcome: "cancelled".into() };
+        let closed = StateChange::RequestClosed { job: job(2), outcome: "cancelled".into() };
         storage.persist(&closed).await.unwrap();
-        let accepted = Record::Accepted { entry: None, job: job(3), manifest: "{}".into() };
+        let accepted = StateChange::Accepted { entry: None, job: job(3), manifest: "{}".into() };
         storage.persist(&accepted).await.unwrap();
         assert_eq!(storage.waiting_jobs().await.unwrap(), [[4_u8; 32], [1; 32]]);
     }

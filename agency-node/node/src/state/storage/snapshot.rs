@@ -19,7 +19,7 @@ impl Storage {
         let copy = SqliteConnectOptions::new().filename(path).pragma("secure_delete", "on");
         let pool = SqlitePoolOptions::new().max_connections(1).connect_with(copy).await?;
         sqlx::query("UPDATE job SET epoch = NULL").execute(&pool).await?;
-        let is_whole = database::is_whole(&pool).await?;
+        let is_whole = database::is_intact(&pool).await?;
         pool.close().await;
         if is_whole { Ok(()) } else { Err(StorageError::Corrupt("copy".into())) }
     }

@@ -24,13 +24,13 @@ impl StudyRow {
     /// Parses the study. Returns `None` if it is unreadable or does not match the row's hash, so that a modified row
     /// cannot change what was approved.
     pub fn read(&self) -> Option<Study> {
-        let is_it = study_digest(self.text.as_bytes()).to_string() == self.hash;
-        Study::from_canonical(&self.text).ok().filter(|_| is_it)
+        let hash_matches = study_digest(self.text.as_bytes()).to_string() == self.hash;
+        Study::from_canonical(&self.text).ok().filter(|_| hash_matches)
     }
 }
 
 /// Deletes ended studies together with the decision that ended them. A study with any other decision is kept.
-pub(super) async fn forget(
+pub(super) async fn delete_ended(
     to: &mut SqliteConnection,
     studies: &[String],
 ) -> Result<(), StorageError> {
@@ -46,7 +46,7 @@ pub(super) async fn forget(
 }
 
 /// Stores a study unless it exists, and deletes expired studies without a decision.
-pub(super) async fn keep(
+pub(super) async fn insert(
     to: &mut SqliteConnection,
     (hash, text): (&str, &str),
     until: &str,
@@ -101,14 +101,14 @@ impl Storage {
 mod tests {
     use super::*;
     use crate::consent::Decision;
-    use crate::engine::Record;
+    use crate::engine::StateChange;
     use crate::fixtures::studies::{canonical, study};
     use crate::state::storage::{Change, Durable as _, consent};
 
     async fn offer(storage: &Storage, study: &str, until: &str, at: &str) {
         let (study, text) = (study.to_owned(), "{}".to_owned());
         let (until, at) = (until.to_owned(), at.to_owned());
-        storage.persist(&Record::StudyOffered { study, text, until, at }).await.unwrap();
+        storage.persist(&StateChange::StudyOffered { study, text, until, at }).await.unwrap();
     }
 
     async fn hashes(storage: &Storage) -> Vec<String> {
@@ -133,7 +133,7 @@ mod tests {
         for (text, known) in [(more, None), (text, Some(&asked))] {
             sqlx::query("DELETE FROM study").execute(&storage.pool).await.unwrap();
             let (until, at) = (asked.until.clone(), "2026-01-01T00:00:00Z".to_owned());
-            let record = Record::StudyOffered { study: hash.clone(), text, until, at };
+            let record = StateChange::StudyOffered { study: hash.clone(), text, until, at };
             storage.persist(&record).await.unwrap();
             assert_eq!(storage.consent().await.unwrap().studies.get(&hash), known);
         }
@@ -143,7 +143,7 @@ mod tests {
     async fn a_steward_is_asked_once_for_each_study() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
-        storage.saw_time("2026-01-02T00:00:00Z").await.unwrap();
+        storage.record_time("2026-01-02T00:00:00Z").await.unwrap();
         offer(&storage, "a", "2026-01-02", "2026-01-01T00:00:00Z").await;
         assert_eq!(storage.unanswered_studies().await.unwrap(), 0, "its dataset may be unknown");
         assert!(storage.mark_steward_asked("a").await.unwrap());
@@ -156,7 +156,7 @@ mod tests {
         offer(&storage, "a", "2026-01-02", "2026-01-02T00:00:00Z").await;
         assert_eq!(storage.studies_not_notified().await.unwrap(), []);
         assert_eq!(storage.unanswered_studies().await.unwrap(), 1);
-        storage.saw_time("2026-01-03T00:00:00Z").await.unwrap();
+        storage.record_time("2026-01-03T00:00:00Z").await.unwrap();
         assert_eq!(storage.unanswered_studies().await.unwrap(), 0, "it is over");
     }
 
@@ -184,7 +184,7 @@ mod tests {
                 ("the aggregator".to_owned(), String::new(), "closed".to_owned());
             let decision = Decision::Denied { by, at, reason, message: None };
             let forgotten = forgotten.iter().map(|hash| (*hash).to_owned()).collect();
-            let record = Record::StudyEnded { study: study.to_owned(), decision, forgotten };
+            let record = StateChange::StudyEnded { study: study.to_owned(), decision, forgotten };
             storage.persist(&record).await.unwrap();
         };
         for study in ["a", "b", "c"] {

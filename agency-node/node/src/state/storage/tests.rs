@@ -3,7 +3,7 @@
 use tributary_ledger::Entry;
 
 use super::*;
-use crate::engine::{Record, Secret};
+use crate::engine::{Secret, StateChange};
 
 fn entry(sequence: u64) -> Entry {
     Entry {
@@ -17,8 +17,8 @@ fn entry(sequence: u64) -> Entry {
     }
 }
 
-fn accepted(sequence: u64, job: &str) -> Record {
-    Record::Accepted { entry: Some(entry(sequence)), job: job.into(), manifest: "{}".into() }
+fn accepted(sequence: u64, job: &str) -> StateChange {
+    StateChange::Accepted { entry: Some(entry(sequence)), job: job.into(), manifest: "{}".into() }
 }
 
 #[tokio::test]
@@ -32,7 +32,7 @@ async fn jobs_and_datasets_survive_reopening() {
     assert!(storage.add_dataset(&row, Some(&entry(1))).await.is_err(), "a name is given once");
     storage.persist(&accepted(1, "j")).await.unwrap();
     let client_state = |byte| Some(Secret(vec![byte].into()));
-    let state = |byte, client_state| Record::State {
+    let state = |byte, client_state| StateChange::State {
         job: "j".into(),
         state: vec![byte],
         certificate: vec![2],
@@ -42,10 +42,11 @@ async fn jobs_and_datasets_survive_reopening() {
     storage.persist(&state(1, None)).await.unwrap();
     let open = storage.open_jobs().await.unwrap().remove(0);
     assert_eq!((open.state.unwrap().0, open.client_state), (vec![1], Some(vec![3])), "it stays");
-    let ahead = Record::ClientState { job: "j".into(), client_state: client_state(4).unwrap() };
+    let ahead =
+        StateChange::ClientState { job: "j".into(), client_state: client_state(4).unwrap() };
     storage.persist(&ahead).await.unwrap();
     assert_eq!(storage.open_jobs().await.unwrap().remove(0).answered, None);
-    let answered = Record::Answered { job: "j".into(), number: (3, 1) };
+    let answered = StateChange::EpochAnswered { job: "j".into(), number: (3, 1) };
     storage.persist(&answered).await.unwrap();
     storage.close().await;
     let storage = Storage::open(dir.path()).await.unwrap();
@@ -54,13 +55,13 @@ async fn jobs_and_datasets_survive_reopening() {
     assert_eq!(open.state, Some((vec![1], vec![2])));
     assert_eq!((open.answered, open.client_state), (Some((3, 1)), Some(vec![4])));
     let (entry, job) = (Some(entry(2)), "j".to_owned());
-    let ended = Record::Ended { entry, job, outcome: "done".into(), keeps: false };
+    let ended = StateChange::Ended { entry, job, outcome: "done".into(), keeps_tensors: false };
     storage.persist(&ended).await.unwrap();
     assert!(storage.open_jobs().await.unwrap().is_empty());
     let left = sqlx::query("SELECT own IS NULL AND epoch IS NULL FROM job");
     let left = left.fetch_one(&storage.pool).await.unwrap();
     assert!(left.get::<bool, _>(0), "nothing of it is kept");
-    assert_eq!(storage.book_lines().await.unwrap().len(), 3);
+    assert_eq!(storage.ledger_lines().await.unwrap().len(), 3);
     // A finished job can never be accepted again.
     assert!(storage.persist(&accepted(3, "j")).await.is_err());
     assert!(storage.open_jobs().await.unwrap().is_empty());
@@ -79,8 +80,12 @@ async fn large_values_are_written_in_pieces_and_none_is_left_of_what_goes() {
     };
     for (length, rest) in [(3, 0), (4, 0), (5, 1), (30, 7), (9, 2)] {
         let (job, state, certificate) = ("j".to_owned(), value(length), vec![2]);
-        let record =
-            Record::State { job, state, certificate, client_state: Some(client_state(length)) };
+        let record = StateChange::State {
+            job,
+            state,
+            certificate,
+            client_state: Some(client_state(length)),
+        };
         storage.persist(&record).await.unwrap();
         let open = storage.open_jobs().await.unwrap().remove(0);
         assert_eq!(open.state.unwrap().0, value(length));
@@ -88,12 +93,12 @@ async fn large_values_are_written_in_pieces_and_none_is_left_of_what_goes() {
         assert_eq!((pieces("state").await, pieces("own").await), (rest, rest), "{length}");
     }
     storage
-        .persist(&Record::ClientState { job: "j".into(), client_state: client_state(21) })
+        .persist(&StateChange::ClientState { job: "j".into(), client_state: client_state(21) })
         .await
         .unwrap();
     assert_eq!(storage.model("j").await.unwrap().unwrap().client_state, Some(value(21)));
     let (entry, job) = (Some(entry(1)), "j".to_owned());
-    let ended = Record::Ended { entry, job, outcome: "done".into(), keeps: false };
+    let ended = StateChange::Ended { entry, job, outcome: "done".into(), keeps_tensors: false };
     storage.persist(&ended).await.unwrap();
     assert_eq!(pieces("own").await, 0);
     let model = storage.model("j").await.unwrap().unwrap();
@@ -104,7 +109,7 @@ async fn large_values_are_written_in_pieces_and_none_is_left_of_what_goes() {
 async fn what_a_job_begins_with_is_there_until_a_round_is_certified() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage { piece: 4, ..Storage::open(dir.path()).await.unwrap() };
-    let start = |job: &str| Record::Start { job: job.into(), state: (0..9).collect() };
+    let start = |job: &str| StateChange::Start { job: job.into(), state: (0..9).collect() };
     let found = async || storage.open_jobs().await.unwrap().remove(0).start;
     let pieces = async || -> i64 {
         let count = sqlx::query("SELECT count(*) FROM piece WHERE what = 'start'");
@@ -115,13 +120,13 @@ async fn what_a_job_begins_with_is_there_until_a_round_is_certified() {
     storage.persist(&start("j")).await.unwrap();
     assert_eq!(found().await, Some((0..9).collect()));
     let (state, certificate, client_state) = (vec![1], vec![2], None);
-    let certified = Record::State { job: "j".into(), state, certificate, client_state };
+    let certified = StateChange::State { job: "j".into(), state, certificate, client_state };
     storage.persist(&certified).await.unwrap();
     assert_eq!((found().await, pieces().await), (None, 0));
     // A job that ends before leaves nothing of it either.
     let ended = |job: &str| {
         let (entry, outcome) = (None, "done".to_owned());
-        Record::Ended { entry, job: job.into(), outcome, keeps: false }
+        StateChange::Ended { entry, job: job.into(), outcome, keeps_tensors: false }
     };
     storage.persist(&ended("j")).await.unwrap();
     storage.persist(&accepted(1, "k")).await.unwrap();
@@ -155,7 +160,7 @@ async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything
     }
     pool.close().await;
     let storage = Storage::open(dir.path()).await.unwrap();
-    assert_eq!(storage.book().await.unwrap(), [entry(0)]);
+    assert_eq!(storage.ledger_entries().await.unwrap(), [entry(0)]);
     assert_eq!(storage.datasets().await.unwrap()[0].declared_records, 9);
     let job = storage.open_jobs().await.unwrap().remove(0);
     assert_eq!((job.epoch, job.answered), (Some(vec![1]), Some((3, 1))));
@@ -167,7 +172,7 @@ async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything
 async fn checkpoints_are_kept_also_those_that_contradict() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
-    let checkpoint = |length, head, conflict: Option<&str>| Record::Checkpoint {
+    let checkpoint = |length, head, conflict: Option<&str>| StateChange::Checkpoint {
         job: "j".into(),
         length,
         head: [head; 32],
@@ -198,7 +203,7 @@ async fn a_job_and_its_reservation_are_durable_together_or_not_at_all() {
     storage.persist(&accepted(1, "k")).await.unwrap();
     // The job already exists, so its second reservation must not be stored.
     assert!(storage.persist(&accepted(2, "k")).await.is_err());
-    assert_eq!(storage.book_lines().await.unwrap().len(), 2);
+    assert_eq!(storage.ledger_lines().await.unwrap().len(), 2);
 }
 
 #[cfg(unix)]
@@ -215,14 +220,14 @@ async fn the_file_is_readable_by_its_owner_alone() {
 async fn a_request_does_not_stay_open_whose_job_is_over() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
-    let persist = async |record: Record| storage.persist(&record).await.unwrap();
+    let persist = async |record: StateChange| storage.persist(&record).await.unwrap();
     let requested = |job: &str| {
         let (job, manifest, at) = (job.to_owned(), "{}".to_owned(), "now".to_owned());
-        Record::Requested { job, manifest, at }
+        StateChange::Requested { job, manifest, at }
     };
     let closed = |job: &str, outcome: &str| {
         let (job, outcome) = (job.to_owned(), outcome.to_owned());
-        Record::RequestClosed { job, outcome }
+        StateChange::RequestClosed { job, outcome }
     };
     let outcomes = async || {
         let mut all = storage.requests().await.unwrap();
@@ -230,9 +235,9 @@ async fn a_request_does_not_stay_open_whose_job_is_over() {
         all.into_iter().map(|request| request.outcome).collect::<Vec<_>>()
     };
     let (job, manifest) = ("here".to_owned(), "{}".to_owned());
-    persist(Record::Accepted { entry: None, job: job.clone(), manifest }).await;
+    persist(StateChange::Accepted { entry: None, job: job.clone(), manifest }).await;
     let outcome = "completed".to_owned();
-    persist(Record::Ended { entry: None, job, outcome, keeps: false }).await;
+    persist(StateChange::Ended { entry: None, job, outcome, keeps_tensors: false }).await;
     // The other job ended in a state that was lost, so only the ledger records it.
     persist(requested("here")).await;
     persist(requested("lost")).await;

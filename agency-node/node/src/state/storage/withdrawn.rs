@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sqlx::Row;
 use sqlx::sqlite::SqliteRow;
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::DatasetName;
 use tributary_wire::session::Withdrawal;
 
@@ -22,7 +22,7 @@ pub struct WithdrawnRow {
 impl WithdrawnRow {
     /// Returns the time of withdrawal, in RFC 3339 format.
     pub fn since(&self) -> String {
-        utc(self.withdrawal.unix_seconds)
+        format_utc(self.withdrawal.unix_seconds)
     }
 }
 

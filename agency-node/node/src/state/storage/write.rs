@@ -5,16 +5,16 @@ use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
 use tributary_ledger::Entry;
 
-use super::{Storage, StorageError, audit, record};
-use crate::book::entry::SENT;
-use crate::engine::Record;
+use super::{Storage, StorageError, audit, state_changes};
+use crate::budget_ledger::entry::SENT;
+use crate::engine::StateChange;
 use crate::state::audit::Event;
 
 /// An item to persist.
 #[derive(Debug, Clone, Copy)]
 pub enum Write<'a> {
     /// A state change.
-    Record(&'a Record),
+    Record(&'a StateChange),
     /// An audit event, with its time in RFC 3339 format.
     Audit(&'a str, &'a Event),
 }
@@ -26,23 +26,25 @@ impl Write<'_> {
     /// Losing it is equivalent to a slightly earlier crash. An attempt stays charged whether or not it is marked as
     /// sent, and the aggregator resends the state and checkpoint. The audit log then has the round's release but not
     /// its certificate. A round on the new state starts with a key update, which cannot be deferred.
-    pub fn may_wait(&self) -> bool {
+    pub fn is_deferrable(&self) -> bool {
         match self {
-            Self::Record(Record::Book(entry)) => entry.kind == SENT,
-            Self::Record(Record::Checkpoint { conflict, .. }) => conflict.is_none(),
+            Self::Record(StateChange::Ledger(entry)) => entry.kind == SENT,
+            Self::Record(StateChange::Checkpoint { conflict, .. }) => conflict.is_none(),
             // The aggregator cannot resend a client state.
-            Self::Record(Record::State { client_state, .. }) => client_state.is_none(),
+            Self::Record(StateChange::State { client_state, .. }) => client_state.is_none(),
             Self::Audit(_, Event::RoundCertified { .. }) => true,
             _ => false,
         }
     }
 
-    fn book_entry(&self) -> Option<&Entry> {
+    fn ledger_entry(&self) -> Option<&Entry> {
         match self {
-            Self::Record(Record::Book(entry) | Record::Released { entry, .. }) => Some(entry),
-            Self::Record(Record::Accepted { entry, .. } | Record::Ended { entry, .. }) => {
-                entry.as_ref()
+            Self::Record(StateChange::Ledger(entry) | StateChange::Released { entry, .. }) => {
+                Some(entry)
             }
+            Self::Record(
+                StateChange::Accepted { entry, .. } | StateChange::Ended { entry, .. },
+            ) => entry.as_ref(),
             _ => None,
         }
     }
@@ -64,7 +66,10 @@ pub trait Durable: Sync {
     ///
     /// # Errors
     /// As [`Durable::write`].
-    fn persist(&self, record: &Record) -> impl Future<Output = Result<(), StorageError>> + Send {
+    fn persist(
+        &self,
+        record: &StateChange,
+    ) -> impl Future<Output = Result<(), StorageError>> + Send {
         async move { self.write(&[Write::Record(record)]).await }
     }
 
@@ -72,7 +77,7 @@ pub trait Durable: Sync {
     ///
     /// # Errors
     /// As [`Durable::write`].
-    fn note(
+    fn append_audit(
         &self,
         at: &str,
         event: &Event,
@@ -86,8 +91,8 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn append_book(&self, entry: &Entry) -> Result<(), StorageError> {
-        self.persist(&Record::Book(entry.clone())).await
+    pub async fn append_ledger_entry(&self, entry: &Entry) -> Result<(), StorageError> {
+        self.persist(&StateChange::Ledger(entry.clone())).await
     }
 }
 
@@ -97,23 +102,23 @@ impl Durable for Storage {
             true => Some(audit::Appender::lock(self).await?),
             false => None,
         };
-        let mut all = self.pool.begin_with("BEGIN IMMEDIATE").await?;
+        let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
         for write in writes {
-            let to: &mut SqliteConnection = &mut all;
+            let to: &mut SqliteConnection = &mut transaction;
             match (write, &mut appender) {
-                (Write::Record(kept), _) => record::apply(to, kept, self.piece).await?,
+                (Write::Record(change), _) => state_changes::apply(to, change, self.piece).await?,
                 (Write::Audit(at, event), Some(appender)) => appender.append(to, at, event).await?,
                 (Write::Audit(..), None) => {}
             }
         }
-        all.commit().await?;
+        transaction.commit().await?;
         // A head file may lag behind its log, but never behind an entry on which something depends.
         let flush = |is_of: fn(&Write<'_>) -> bool| {
-            let is_due = writes.iter().any(|write| is_of(write) && !write.may_wait());
+            let is_due = writes.iter().any(|write| is_of(write) && !write.is_deferrable());
             if is_due { Flush::Now } else { Flush::Later }
         };
-        let newest = writes.iter().rev().find_map(Write::book_entry);
-        self.advance(newest, flush(|write| write.book_entry().is_some()))?;
+        let newest = writes.iter().rev().find_map(Write::ledger_entry);
+        self.advance_head(newest, flush(|write| write.ledger_entry().is_some()))?;
         appender.map_or(Ok(()), |appender| appender.finish(flush(|write| write.is_audit())))
     }
 }
@@ -121,27 +126,27 @@ impl Durable for Storage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::enrolled;
+    use crate::fixtures::enrolled_data_dir;
 
     const AT: &str = "2026-01-01T00:00:00Z";
 
     #[tokio::test]
     async fn one_write_keeps_all_or_nothing_and_both_heads_follow() {
-        let (_root, dir) = enrolled();
+        let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let mut chain = tributary_ledger::Chain::new();
         let [first, second, third] = [0, 1, 2].map(|n| {
-            Record::Book(chain.append(AT, SENT, serde_json::json!(n), |_| [0; 64]).unwrap())
+            StateChange::Ledger(chain.append(AT, SENT, serde_json::json!(n), |_| [0; 64]).unwrap())
         });
         let event =
             Event::RoundCertified { job: "ab".into(), round: 0, attempt: 0, survivors: Vec::new() };
         let note = Write::Audit(AT, &event);
         let lengths = async || {
             let (book, audit) =
-                (storage.book().await.unwrap(), storage.audit_lines().await.unwrap());
-            let heads = (storage.anchor().read().unwrap(), storage.audit_head.read().unwrap());
+                (storage.ledger_entries().await.unwrap(), storage.audit_lines().await.unwrap());
+            let heads = (storage.ledger_head().read().unwrap(), storage.audit_head.read().unwrap());
             let key = dir.identity().unwrap().verifying_key();
-            crate::state::audit::check(&audit, &key, heads.1.as_ref()).unwrap();
+            crate::state::audit::verify_log(&audit, &key, heads.1.as_ref()).unwrap();
             (book.len(), heads.0.unwrap().length, audit.len(), heads.1.unwrap().length)
         };
         storage.write(&[Write::Record(&first), note, Write::Record(&second), note]).await.unwrap();

@@ -94,7 +94,7 @@ fn the_cache_of_frozen_steps_grows_only_while_writes_are_allowed() {
     let step = json!({ "op": "map", "x": 1, "f": "leaky_relu", "with": [0.123] });
     network.steps[1] = serde_json::from_value(step).unwrap();
     let mut trainer = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
-    crate::kept::tests::check_fill(&mut trainer, &weights().1, &rows(), WIDTH);
+    crate::frozen_cache::tests::check_fill(&mut trainer, &weights().1, &rows(), WIDTH);
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn numbers_are_learned_from_the_rows_themselves() {
     assert_eq!(clipped(&mut trainer, &parameters, &rows, &[0.0; 2], 1e3), (wanted, 1));
     let rows = Rows::new(&rows, 3).unwrap();
     let losses = trainer.window_losses(&parameters, rows).unwrap();
-    assert_eq!((losses[0].nats, losses[0].tokens, losses[0].right), (9.0, 1, 0));
+    assert_eq!((losses[0].nats, losses[0].tokens, losses[0].correct), (9.0, 1, 0));
     assert!(losses[1].nats.is_nan() && trainer.predict(&parameters, rows).is_err());
 }
 

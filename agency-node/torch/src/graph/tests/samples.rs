@@ -9,7 +9,7 @@ use tributary_training::{Batch, Rows, Trainer};
 
 use super::{GraphTrainer, clipped, distance, norm};
 use crate::graph::network::Interpreter;
-use crate::private::{Parameters, independence};
+use crate::private::{Parameters, probe_independence};
 use crate::unit_trainer::Family as _;
 
 struct Sample {
@@ -53,7 +53,7 @@ impl Sample {
     }
 
     /// Returns probabilities, or each row's mean squared error for a regression network.
-    fn said(&self, trainer: &mut GraphTrainer, rows: Rows<'_>) -> Vec<f64> {
+    fn predictions(&self, trainer: &mut GraphTrainer, rows: Rows<'_>) -> Vec<f64> {
         if self.model.target.is_none() {
             let probabilities = trainer.predict(&self.parameters, rows).unwrap();
             return probabilities.into_iter().map(f64::from).collect();
@@ -80,7 +80,7 @@ fn answers_and_gradients_are_pytorchs() {
         let mut trainer = sample.trainer();
         let width = sample.rows[0].len();
         let all = sample.rows.concat();
-        let found = sample.said(&mut trainer, Rows::new(&all, width).unwrap());
+        let found = sample.predictions(&mut trainer, Rows::new(&all, width).unwrap());
         let wanted = sample.answers.concat();
         assert!(distance(&found, &wanted) < 2e-5, "{name}: {found:?} {wanted:?}");
         let close = |found: &[f64], wanted: &[f64], what: &str| {
@@ -117,7 +117,7 @@ fn no_step_lets_rows_see_each_other() {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = Interpreter::new(&mut parameters, &sample.model).unwrap();
         parameters.set_flat(&sample.parameters).unwrap();
-        let found = independence(&network, &parameters, &tensors, 8).unwrap();
-        assert!(found.of_company, "{}", sample.name);
+        let found = probe_independence(&network, &parameters, &tensors, 8).unwrap();
+        assert!(found.of_other_rows, "{}", sample.name);
     }
 }

@@ -7,7 +7,7 @@ use tributary_job::family::{Graph, ModelSpec};
 use tributary_training::{Trainer, conformance};
 
 use super::{GraphTrainer, graph};
-use crate::graph::ways;
+use crate::graph::gradient_strategy;
 
 /// Two layers, a shortcut around the second one and a bare parameter; outputs grow with the inputs, so that some
 /// predictions saturate.
@@ -47,7 +47,7 @@ fn with_mixed_uses() -> Graph {
 }
 
 /// Two layers without biases, so that zero inputs give zero outputs.
-fn of_numbers(target: Target, reads: u32, learns: u32) -> Graph {
+fn regression_network(target: Target, reads: u32, learns: u32) -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "a" },
         { "op": "map", "x": 1, "f": "relu" },
@@ -63,7 +63,8 @@ fn conforms() {
     let with_times = Graph { intervals: vec![0.5, 1.0, 4.0], ..network(3) };
     let step = json!([{ "op": "linear", "x": 0, "weight": "w", "bias": "b" }]);
     let small = graph(&json!([{ "shape": [1, 5] }]), &step, &[("w", &[1, 5]), ("b", &[1])]);
-    let (copy, regression) = (of_numbers(Target::Inputs, 5, 5), of_numbers(Target::Features, 3, 2));
+    let (copy, regression) =
+        (regression_network(Target::Inputs, 5, 5), regression_network(Target::Features, 3, 2));
     let models = [
         (small, 1),
         (network(1), 1),
@@ -76,7 +77,7 @@ fn conforms() {
     .map(|(model, outputs)| (ModelSpec::Graph(model), 5, outputs));
     // `cargo xtask test --all` runs the remaining models.
     let count = if std::env::var_os("TRIBUTARY_ALL").is_some() { models.len() } else { 1 };
-    conformance::suite_of_two_ways(
+    conformance::suite_with_separate_unit_path(
         &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &Assets::none()).unwrap(),
         &models[..count],
     );
@@ -84,13 +85,19 @@ fn conforms() {
 
 #[test]
 fn the_way_follows_from_the_job_alone() {
-    assert!(!ways::one_by_one(&network(1)) && ways::one_by_one(&with_mixed_uses()));
+    assert!(
+        !gradient_strategy::needs_separate_passes(&network(1))
+            && gradient_strategy::needs_separate_passes(&with_mixed_uses())
+    );
     let steps = json!([{ "op": "linear", "x": 0, "weight": "w" }]);
     let large = |microbatch| {
         let model = graph(&json!([{ "shape": [1, 1 << 17] }]), &steps, &[("w", &[1, 1 << 17])]);
         Graph { microbatch, ..model }
     };
-    assert!(ways::one_by_one(&large(2)) && !ways::one_by_one(&large(3)));
+    assert!(
+        gradient_strategy::needs_separate_passes(&large(2))
+            && !gradient_strategy::needs_separate_passes(&large(3))
+    );
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::ops::Range;
 use tch::Tensor;
 
 use super::table::Table;
-use super::{Contribution, read};
+use super::{UnitGradients, copy_units};
 use crate::private::PrivateError;
 use crate::private::kernels::{
     COLUMNS, ROWS, Tile, add_weighted, outer_sums, pack, squared_norm, tiles,
@@ -42,16 +42,16 @@ impl Matrix {
     }
 }
 
-impl Contribution for Matrix {
-    fn held(&self) -> usize {
+impl UnitGradients for Matrix {
+    fn values_per_unit(&self) -> usize {
         self.tiles() * ROWS * COLUMNS
     }
 
-    fn make(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
         let size = self.tiles();
         let [left, right] = &mut self.buffers;
-        read(&self.left, &units, left)?;
-        read(&self.right, &units, right)?;
+        copy_units(&self.left, &units, left)?;
+        copy_units(&self.right, &units, right)?;
         self.held.clear();
         self.held.reserve(units.len() * size);
         let sides = left

@@ -14,20 +14,20 @@ use std::ops::Range;
 use tch::Tensor;
 
 use super::PrivateError;
-use super::ops::Form;
+use super::ops::GradientForm;
 use matrix::Matrix;
 use product::Product;
 use table::Table;
 use vector::Vector;
 
 /// Gradients of the units of a microbatch with respect to one parameter.
-pub(crate) trait Contribution {
+pub(crate) trait UnitGradients {
     /// Number of values held per unit.
-    fn held(&self) -> usize;
+    fn values_per_unit(&self) -> usize;
 
     /// Computes the gradients of `units`, replacing the previous ones, and adds to `squared` an upper
     /// bound of their squared L2 norms up to roundings in f64. Not finite where any value is not.
-    fn make(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError>;
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError>;
 
     /// Adds those gradients times their weights to `sum`, the parameter's part of the flat vector. A
     /// unit without a weight adds nothing, whatever it holds.
@@ -35,34 +35,34 @@ pub(crate) trait Contribution {
 }
 
 /// Merges the gradient forms of one parameter. There must be at least one.
-pub(crate) fn merge(forms: Vec<Form>) -> Result<Box<dyn Contribution>, PrivateError> {
+pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, PrivateError> {
     let (mut lefts, mut rights) = (Vec::new(), Vec::new());
     let (mut indices, mut values) = (Vec::new(), Vec::new());
     let mut vectors = Vec::new();
     for form in forms {
         match form {
-            Form::Outer { left, right } => {
+            GradientForm::Outer { left, right } => {
                 lefts.push(left);
                 rights.push(right);
             }
-            Form::Table { indices: i, values: v } => {
+            GradientForm::Table { indices: i, values: v } => {
                 indices.push(i);
                 values.push(v);
             }
-            Form::Vector { values } => vectors.push(values),
+            GradientForm::Vector { values } => vectors.push(values),
         }
     }
     let outer = match lefts.is_empty() {
         true => None,
-        false => Some((joined(lefts)?, joined(rights)?)),
+        false => Some((concatenate(lefts)?, concatenate(rights)?)),
     };
     let table = match indices.is_empty() {
         true => None,
-        false => Some(Table::new(&joined(indices)?, joined(values)?)?),
+        false => Some(Table::new(&concatenate(indices)?, concatenate(values)?)?),
     };
     let vector = match vectors.is_empty() {
         true => None,
-        false => Some(joined(vectors)?),
+        false => Some(concatenate(vectors)?),
     };
     match (outer, table, vector) {
         (None, None, Some(values)) => Ok(Box::new(Vector::new(&values)?)),
@@ -71,14 +71,12 @@ pub(crate) fn merge(forms: Vec<Form>) -> Result<Box<dyn Contribution>, PrivateEr
         }
         (Some((left, right)), table, None) => Ok(Box::new(Matrix::new(left, right, table))),
         (None, Some(table), None) => Ok(Box::new(table)),
-        _ => {
-            Err(PrivateError::Network("a parameter is used in incompatible ways".into()))
-        }
+        _ => Err(PrivateError::Network("a parameter is used in incompatible ways".into())),
     }
 }
 
 /// Concatenates the terms of several uses along the position dimension.
-fn joined(parts: Vec<Tensor>) -> Result<Tensor, PrivateError> {
+fn concatenate(parts: Vec<Tensor>) -> Result<Tensor, PrivateError> {
     match <[Tensor; 1]>::try_from(parts) {
         Ok([one]) => Ok(one),
         Err(parts) => Ok(Tensor::f_cat(&parts, 1)?),
@@ -86,7 +84,11 @@ fn joined(parts: Vec<Tensor>) -> Result<Tensor, PrivateError> {
 }
 
 /// The values of some units in f32.
-fn read(values: &Tensor, units: &Range<usize>, out: &mut Vec<f32>) -> Result<(), PrivateError> {
+fn copy_units(
+    values: &Tensor,
+    units: &Range<usize>,
+    out: &mut Vec<f32>,
+) -> Result<(), PrivateError> {
     let part = values.f_narrow(0, units.start as i64, units.len() as i64)?;
     let length = part.numel();
     out.resize(length, 0.0);

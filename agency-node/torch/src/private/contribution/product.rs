@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use tch::Tensor;
 
-use super::{Contribution, read};
+use super::{UnitGradients, copy_units};
 use crate::private::PrivateError;
 use crate::private::kernels::{add_outer_sums, pack, squared_norm};
 
@@ -26,8 +26,8 @@ impl Product {
         let [rows, columns] = [left, right].map(|side| side.size()[2] as usize);
         let units = 0..left.size()[0] as usize;
         let mut new = Self { left: Vec::new(), right: Vec::new(), rows, columns, units: 0..0 };
-        read(left, &units, &mut new.left)?;
-        read(right, &units, &mut new.right)?;
+        copy_units(left, &units, &mut new.left)?;
+        copy_units(right, &units, &mut new.right)?;
         Ok(new)
     }
 
@@ -41,12 +41,12 @@ impl Product {
     }
 }
 
-impl Contribution for Product {
-    fn held(&self) -> usize {
+impl UnitGradients for Product {
+    fn values_per_unit(&self) -> usize {
         0
     }
 
-    fn make(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
         self.units = units;
         let (left, right) = self.sides();
         let rows = left.chunks_exact(self.rows).zip(right.chunks_exact(self.columns));

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tch::{Kind, Tensor};
 
-use super::{Contribution, read};
+use super::{UnitGradients, copy_units};
 use crate::private::PrivateError;
 use crate::private::kernels::{add_row, squared_norm};
 
@@ -33,30 +33,30 @@ impl Table {
         Ok(Self { indices: list, values, terms, width, places, held, buffer })
     }
 
-    /// Calls `with` for every position of some units: the unit, counted from the first, the index and
+    /// Calls `visit` for every position of some units: the unit, counted from the first, the index and
     /// the value.
     pub(super) fn for_each(
         &mut self,
         units: &Range<usize>,
-        mut with: impl FnMut(usize, usize, &[f32]),
+        mut visit: impl FnMut(usize, usize, &[f32]),
     ) -> Result<(), PrivateError> {
-        read(&self.values, units, &mut self.buffer)?;
+        copy_units(&self.values, units, &mut self.buffer)?;
         let indices = self.indices.iter().skip(units.start * self.terms);
         let values = self.buffer.chunks_exact(self.width.max(1));
         for (position, (index, value)) in indices.zip(values).enumerate() {
-            with(position / self.terms, *index as usize, value);
+            visit(position / self.terms, *index as usize, value);
         }
         Ok(())
     }
 }
 
-impl Contribution for Table {
-    fn held(&self) -> usize {
+impl UnitGradients for Table {
+    fn values_per_unit(&self) -> usize {
         self.terms * self.width
     }
 
-    fn make(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
-        read(&self.values, &units, &mut self.buffer)?;
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+        copy_units(&self.values, &units, &mut self.buffer)?;
         self.places.clear();
         self.held.clear();
         let terms = self.terms.max(1);

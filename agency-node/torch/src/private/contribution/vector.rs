@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use tch::Tensor;
 
-use super::{Contribution, read};
+use super::{UnitGradients, copy_units};
 use crate::private::PrivateError;
 use crate::private::kernels::add_rows;
 
 /// Number of values read at once, chosen to fit the CPU cache.
-const READ: usize = 1 << 16;
+const CHUNK_VALUES: usize = 1 << 16;
 
 /// `sum_t value_t`, for every unit.
 pub(super) struct Vector {
@@ -24,10 +24,10 @@ impl Vector {
     pub(super) fn new(values: &Tensor) -> Result<Self, PrivateError> {
         let [units, terms, width] = [0, 1, 2].map(|at| values.size()[at] as usize);
         let (mut sums, mut buffer) = (vec![0.0; units * width], Vec::new());
-        let step = (READ / (terms * width).max(1)).max(1);
+        let step = (CHUNK_VALUES / (terms * width).max(1)).max(1);
         for (number, sums) in sums.chunks_mut((step * width).max(1)).enumerate() {
             let start = number * step;
-            read(values, &(start..units.min(start + step)), &mut buffer)?;
+            copy_units(values, &(start..units.min(start + step)), &mut buffer)?;
             let values = buffer.chunks_exact((terms * width).max(1));
             sums.chunks_exact_mut(width).zip(values).for_each(|(sum, v)| add_rows(v, sum));
         }
@@ -40,12 +40,12 @@ impl Vector {
     }
 }
 
-impl Contribution for Vector {
-    fn held(&self) -> usize {
+impl UnitGradients for Vector {
+    fn values_per_unit(&self) -> usize {
         0
     }
 
-    fn make(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
         self.units = units;
         for (squared, row) in squared.iter_mut().zip(self.rows()) {
             *squared += row.iter().map(|v| v * v).sum::<f64>();

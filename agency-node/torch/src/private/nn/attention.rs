@@ -60,14 +60,14 @@ impl Rotary {
         let options = (Kind::Double, Device::Cpu);
         let steps = Tensor::f_arange(width / 2, options)?.f_mul_scalar(2.0 / width as f64)?;
         let frequencies = steps.f_mul_scalar(-base.ln())?.f_exp()?;
-        Self::of_frequencies(positions, &frequencies, (kind, device))
+        Self::from_frequencies(positions, &frequencies, (kind, device))
     }
 
     /// Builds the tables from each coordinate pair's angle per position, `[width / 2]` in f64.
     ///
     /// # Errors
     /// A failure of libtorch.
-    pub fn of_frequencies(
+    pub fn from_frequencies(
         positions: i64,
         frequencies: &Tensor,
         (kind, device): (Kind, Device),
@@ -75,17 +75,17 @@ impl Rotary {
         let options = (Kind::Double, Device::Cpu);
         let angles = Tensor::f_arange(positions, options)?.f_outer(frequencies)?;
         let (cos, sin) = (angles.f_cos()?, angles.f_sin()?);
-        let there = |halves: [&Tensor; 2]| -> Result<Tensor, PrivateError> {
+        let make_table = |halves: [&Tensor; 2]| -> Result<Tensor, PrivateError> {
             Ok(Tensor::f_cat(&halves, 1)?.f_to_kind(kind)?.f_to(device)?)
         };
-        Ok(Self { cos: there([&cos, &cos])?, sin: there([&sin.f_neg()?, &sin])? })
+        Ok(Self { cos: make_table([&cos, &cos])?, sin: make_table([&sin.f_neg()?, &sin])? })
     }
 
     /// Drops the positions before `first`.
     ///
     /// # Errors
     /// `first` is out of range, or a failure of libtorch.
-    pub fn from(self, first: i64) -> Result<Self, PrivateError> {
+    pub fn starting_at(self, first: i64) -> Result<Self, PrivateError> {
         let rest = |angles: &Tensor| {
             let length = angles.size().first().copied().unwrap_or(0);
             angles.f_narrow(0, first, length - first)
@@ -97,13 +97,13 @@ impl Rotary {
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
-    pub fn turn(&self, values: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn rotate(&self, values: &Tensor) -> Result<Tensor, PrivateError> {
         let halves = values.f_chunk(2, -1)?;
         let [first, second] = &halves[..] else {
             return Err(PrivateError::Network("a head without two halves".into()));
         };
-        let turned = Tensor::f_cat(&[second, first], -1)?;
-        Ok(values.f_mul(&self.cos)?.f_addcmul(&turned, &self.sin)?)
+        let swapped = Tensor::f_cat(&[second, first], -1)?;
+        Ok(values.f_mul(&self.cos)?.f_addcmul(&swapped, &self.sin)?)
     }
 }
 
@@ -121,14 +121,17 @@ impl Attention {
         let AttentionOptions { width, bias, .. } = options;
         let mut map =
             |part: &str| Linear::new(parameters, &format!("{name}.{part}"), width, width, bias);
-        Self::of([map("q_proj")?, map("k_proj")?, map("v_proj")?, map("o_proj")?], options)
+        Self::from_projections(
+            [map("q_proj")?, map("k_proj")?, map("v_proj")?, map("o_proj")?],
+            options,
+        )
     }
 
     /// Builds the layer from existing query, key, value and output projections.
     ///
     /// # Errors
     /// A width that is not a multiple of the heads.
-    pub fn of(
+    pub fn from_projections(
         [query, key, value, output]: [Linear; 4],
         options: AttentionOptions,
     ) -> Result<Self, PrivateError> {
@@ -168,12 +171,12 @@ impl Attention {
         if let Some(base) = rotary_base {
             let rotary =
                 Rotary::new(positions, width / heads, base, (input.kind(), input.device()))?;
-            (query, key) = (rotary.turn(&query)?, rotary.turn(&key)?);
+            (query, key) = (rotary.rotate(&query)?, rotary.rotate(&key)?);
         }
-        let seen = Tensor::f_scaled_dot_product_attention(
+        let attended = Tensor::f_scaled_dot_product_attention(
             &query, &key, &value, mask, 0.0, causal, None, false,
         )?;
-        let joined = seen.f_transpose(1, 2)?.f_reshape([rows, positions, width])?;
+        let joined = attended.f_transpose(1, 2)?.f_reshape([rows, positions, width])?;
         self.output.forward(tape, &joined)
     }
 }

@@ -19,7 +19,7 @@ use super::PrivateError;
 
 /// A multiple of the SIMD block size of libtorch's elementwise functions on every processor. A tensor's remaining
 /// values take a different code path, which may round differently.
-pub(crate) const VALUES: i64 = 64;
+pub(crate) const SIMD_BLOCK: i64 = 64;
 
 /// Cross-entropy of each row `[B]`, summed over its positions: logits `[B, ..., classes]`, targets
 /// `[B, ...]` (i64); positions with the target -100 are ignored.
@@ -57,7 +57,7 @@ pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PrivateErr
     }
     // A tensor's tail may be rounded differently. Pad to whole SIMD blocks, so that no row is in the tail.
     let rows = labels.numel() as i64;
-    let missing = (VALUES - rows % VALUES) % VALUES;
+    let missing = (SIMD_BLOCK - rows % SIMD_BLOCK) % SIMD_BLOCK;
     let filled = |values: &Tensor| values.f_constant_pad_nd([0, missing]);
     let (logit, labels) = (filled(&logits.f_squeeze_dim(1)?)?, filled(labels)?);
     let counts = labels.f_ge(0)?.f_to_kind(logit.kind())?;

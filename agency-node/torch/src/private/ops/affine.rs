@@ -5,7 +5,7 @@
 
 use tch::{Kind, Tensor};
 
-use super::{Form, positions};
+use super::{GradientForm, positions};
 use crate::private::PrivateError;
 
 /// Zero mean, unit variance (Ba et al. 2016), then scale and shift if given.
@@ -29,9 +29,9 @@ pub(crate) fn forms(
     normed: &Tensor,
     gradient: &Tensor,
     (scale, shift): (bool, bool),
-) -> Result<(Option<Form>, Option<Form>), PrivateError> {
-    let summed = |values: &Tensor| -> Result<Form, PrivateError> {
-        Ok(Form::Vector { values: positions(values)? })
+) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
+    let summed = |values: &Tensor| -> Result<GradientForm, PrivateError> {
+        Ok(GradientForm::Vector { values: positions(values)? })
     };
     let scale = if scale { Some(summed(&normed.f_mul(gradient)?)?) } else { None };
     let shift = if shift { Some(summed(gradient)?) } else { None };

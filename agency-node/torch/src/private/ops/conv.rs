@@ -40,7 +40,7 @@ pub(crate) fn unfold(
         p => input.f_constant_pad_nd([p, p, p, p])?,
     };
     let (&[_, channels, height, width], &[rows, ..]) = (kernel, &input.size()[..]) else {
-        return Err(shapes(input.size(), kernel));
+        return Err(shape_error(input.size(), kernel));
     };
     let windows = input.f_unfold(2, height, stride)?.f_unfold(3, width, stride)?;
     let windows = windows.f_permute([0, 2, 3, 1, 4, 5])?;
@@ -54,7 +54,7 @@ pub(crate) fn output_size(
     geometry: Geometry,
 ) -> Result<[i64; 2], PrivateError> {
     let (&[_, _, height, width], &[_, _, h, w]) = (&input.size()[..], kernel) else {
-        return Err(shapes(input.size(), kernel));
+        return Err(shape_error(input.size(), kernel));
     };
     let length = |size: i64, k: i64| (size + 2 * geometry.padding - k) / geometry.stride + 1;
     Ok([length(height, h), length(width, w)])
@@ -72,7 +72,7 @@ pub(crate) fn forward_unfolded(
 /// `[B, L, out]` as `[B, out, H, W]`, channels last in memory.
 pub(crate) fn as_image(output: &Tensor, size: &[i64; 2]) -> Result<Tensor, PrivateError> {
     let &[rows, _, channels] = &output.size()[..] else {
-        return Err(shapes(output.size(), size));
+        return Err(shape_error(output.size(), size));
     };
     Ok(output.f_view([rows, size[0], size[1], channels])?.f_permute([0, 3, 1, 2])?)
 }
@@ -80,12 +80,12 @@ pub(crate) fn as_image(output: &Tensor, size: &[i64; 2]) -> Result<Tensor, Priva
 /// `[B, out, H, W]` as `[B, L, out]`: no copy where channels are last in memory.
 pub(crate) fn as_positions(gradient: &Tensor) -> Result<Tensor, PrivateError> {
     let &[rows, channels, ..] = &gradient.size()[..] else {
-        return Err(shapes(gradient.size(), &[]));
+        return Err(shape_error(gradient.size(), &[]));
     };
     Ok(gradient.f_permute([0, 2, 3, 1])?.f_reshape([rows, -1, channels])?)
 }
 
-fn shapes(input: Vec<i64>, kernel: &[i64]) -> PrivateError {
+fn shape_error(input: Vec<i64>, kernel: &[i64]) -> PrivateError {
     let message = format!("a convolution by {kernel:?} was given the shape {input:?}");
     PrivateError::Network(message)
 }

@@ -6,7 +6,7 @@
 
 use tch::Tensor;
 
-use super::Form;
+use super::GradientForm;
 use crate::private::PrivateError;
 
 /// How a convolution moves over its input; one number for each dimension.
@@ -33,7 +33,7 @@ pub(crate) fn forward(
 ) -> Result<Tensor, PrivateError> {
     let Convolution { stride, padding, dilation, groups, transposed } = convolution;
     let none = vec![0; stride.len()];
-    let more = transposed.as_ref().unwrap_or(&none);
+    let output_padding = transposed.as_ref().unwrap_or(&none);
     let images = input.f_flatten(0, 1)?;
     let output = images.f_convolution(
         weight,
@@ -42,7 +42,7 @@ pub(crate) fn forward(
         padding,
         dilation,
         transposed.is_some(),
-        more,
+        output_padding,
         *groups,
     )?;
     let size = input.size().into_iter().take(2).chain(output.size().into_iter().skip(1));
@@ -55,10 +55,10 @@ pub(crate) fn forms(
     kernel: &[i64],
     convolution: &Convolution,
     (weight, bias): (bool, bool),
-) -> Result<(Option<Form>, Option<Form>), PrivateError> {
+) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
     let rows = input.size().first().copied().unwrap_or(0);
     let bias = match bias {
-        true => Some(Form::Vector { values: positions(gradient)? }),
+        true => Some(GradientForm::Vector { values: positions(gradient)? }),
         false => None,
     };
     if !weight {
@@ -72,18 +72,18 @@ pub(crate) fn forms(
     };
     let (left, right) = (positions(one)?, windows(other, one, kernel, convolution)?);
     if convolution.groups == 1 {
-        return Ok((Some(Form::Outer { left, right }), bias));
+        return Ok((Some(GradientForm::Outer { left, right }), bias));
     }
     let by_group = |side: &Tensor| side.f_reshape([rows, side.size()[1], convolution.groups, -1]);
     let (left, right) = (by_group(&left)?, by_group(&right)?);
     let made = left.f_permute([0, 2, 3, 1])?.f_matmul(&right.f_permute([0, 2, 1, 3])?)?;
-    Ok((Some(Form::Vector { values: made.f_reshape([rows, 1, -1])? }), bias))
+    Ok((Some(GradientForm::Vector { values: made.f_reshape([rows, 1, -1])? }), bias))
 }
 
 /// `[B, n, channels, ..]` as `[B, n * L, channels]`.
 fn positions(values: &Tensor) -> Result<Tensor, PrivateError> {
     let &[rows, _, channels, ..] = &values.size()[..] else {
-        return Err(no_images(values));
+        return Err(shape_error(values));
     };
     Ok(values.f_flatten(3, -1)?.f_transpose(2, 3)?.f_reshape([rows, -1, channels])?)
 }
@@ -97,7 +97,7 @@ fn windows(
 ) -> Result<Tensor, PrivateError> {
     let (size, counts) = (other.size(), one.size());
     let (&[rows, _, channels, ..], Some(sides)) = (&size[..], kernel.get(2..)) else {
-        return Err(no_images(other));
+        return Err(shape_error(other));
     };
     // libtorch expects padding from the last dimension to the first.
     let padding: Vec<i64> = convolution.padding.iter().rev().flat_map(|p| [*p, *p]).collect();
@@ -122,6 +122,6 @@ fn windows(
     Ok(windows.f_permute(order.collect::<Vec<_>>())?.f_reshape([rows, -1, width])?)
 }
 
-fn no_images(values: &Tensor) -> PrivateError {
+fn shape_error(values: &Tensor) -> PrivateError {
     PrivateError::Network(format!("a convolution was given the shape {:?}", values.size()))
 }

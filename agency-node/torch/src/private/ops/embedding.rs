@@ -4,7 +4,7 @@
 
 use tch::Tensor;
 
-use super::{Form, positions};
+use super::{GradientForm, positions};
 use crate::private::PrivateError;
 
 /// Indices `[B, ...]`, weight `[V, width]`.
@@ -12,8 +12,8 @@ pub(crate) fn forward(indices: &Tensor, weight: &Tensor) -> Result<Tensor, Priva
     Ok(Tensor::f_embedding(weight, indices, -1, false, false)?)
 }
 
-pub(crate) fn form(indices: &Tensor, gradient: &Tensor) -> Result<Form, PrivateError> {
+pub(crate) fn form(indices: &Tensor, gradient: &Tensor) -> Result<GradientForm, PrivateError> {
     let values = positions(gradient)?;
     let indices = indices.f_reshape([values.size()[0], values.size()[1]])?;
-    Ok(Form::Table { indices, values })
+    Ok(GradientForm::Table { indices, values })
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use tch::{Device, Kind, Tensor};
 
-use super::{Form, positions};
+use super::{GradientForm, positions};
 use crate::private::PrivateError;
 
 /// Input `[B, ..., in]`, weight `[out, in]`; the product is computed in the data type `products`, and the output has
@@ -19,8 +19,8 @@ pub(crate) fn forward(
     products: Kind,
 ) -> Result<Tensor, PrivateError> {
     if products == input.kind() {
-        let pays = *ONEDNN_IS_FASTER && weight.numel() >= FEWEST_WEIGHTS;
-        let images = if pays { as_images(input, weight)? } else { None };
+        let uses_onednn = *ONEDNN_IS_FASTER && weight.numel() >= MIN_ONEDNN_WEIGHTS;
+        let images = if uses_onednn { as_images(input, weight)? } else { None };
         return match images {
             Some(images) => convolved(&images, input, weight, bias),
             None => Ok(input.f_linear(weight, bias)?),
@@ -35,10 +35,10 @@ pub(crate) fn forward(
 }
 
 /// Below this many weights, oneDNN's setup takes longer than the product.
-const FEWEST_WEIGHTS: usize = 64 * 64;
+const MIN_ONEDNN_WEIGHTS: usize = 64 * 64;
 
 /// The batch size at which libtorch dispatches a single-threaded convolution to oneDNN.
-const IMAGES: i64 = 16;
+const ONEDNN_BATCH: i64 = 16;
 
 /// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. On AMD processors, oneDNN's
 /// convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
@@ -46,11 +46,11 @@ fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PrivateE
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);
     let points = input.numel() as i64 / width;
-    let fits = kind == Kind::Float && points % IMAGES == 0 && points > 0 && weight.dim() == 2;
+    let fits = kind == Kind::Float && points % ONEDNN_BATCH == 0 && points > 0 && weight.dim() == 2;
     if !fits || input.device() != Device::Cpu {
         return Ok(None);
     }
-    let images = input.f_reshape([IMAGES, points / IMAGES, 1, width])?;
+    let images = input.f_reshape([ONEDNN_BATCH, points / ONEDNN_BATCH, 1, width])?;
     Ok(Some(images.f_permute([0, 3, 1, 2])?))
 }
 
@@ -83,10 +83,10 @@ pub(crate) fn forms(
     input: &Tensor,
     gradient: &Tensor,
     (weight, bias): (bool, bool),
-) -> Result<(Option<Form>, Option<Form>), PrivateError> {
+) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
     let (left, right) = (positions(gradient)?, positions(input)?);
-    let bias = bias.then(|| Form::Vector { values: left.shallow_clone() });
-    Ok((weight.then_some(Form::Outer { left, right }), bias))
+    let bias = bias.then(|| GradientForm::Vector { values: left.shallow_clone() });
+    Ok((weight.then_some(GradientForm::Outer { left, right }), bias))
 }
 
 #[cfg(test)]

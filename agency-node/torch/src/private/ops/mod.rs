@@ -1,7 +1,7 @@
 //! The operations with parameters: their forward passes and factored gradients.
 //!
 //! One file per kind. Whatever the kind, the gradient of a row is a sum over positions of outer
-//! products, of table rows, or of vectors ([`Form`]); clipping handles only these forms.
+//! products, of table rows, or of vectors ([`GradientForm`]); clipping handles only these forms.
 
 pub(crate) mod affine;
 pub mod conv;
@@ -12,7 +12,7 @@ pub(crate) mod linear;
 use tch::Tensor;
 
 use super::PrivateError;
-use super::tape::Record;
+use super::tape::RecordedOp;
 
 /// The kind of a recorded operation.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ pub(crate) enum Op {
 /// The factored gradients of R rows with respect to one parameter. Each is a sum over T positions, in the network's
 /// data type.
 #[derive(Debug)]
-pub(crate) enum Form {
+pub(crate) enum GradientForm {
     /// `sum_t left_t right_t^T`: left `[R, T, d]`, right `[R, T, p]`.
     Outer { left: Tensor, right: Tensor },
     /// `sum_t e_(index_t) value_t^T`: indices `[R, T]`, values `[R, T, d]`.
@@ -48,9 +48,9 @@ pub(crate) enum Form {
 /// The forms of the weight's and the bias's gradient, for those that are trained; `gradient` is
 /// that of the summed loss with respect to the operation's output.
 pub(crate) fn forms(
-    record: &Record,
+    record: &RecordedOp,
     gradient: &Tensor,
-) -> Result<(Option<Form>, Option<Form>), PrivateError> {
+) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
     let wants = (record.weight.is_some(), record.bias.is_some());
     let input = &record.input;
     match &record.op {
@@ -70,7 +70,7 @@ pub(crate) fn forms(
         Op::Scale => affine::forms(input, gradient, wants),
         Op::Copy => {
             let rows = gradient.size().first().copied().unwrap_or(0);
-            Ok((Some(Form::Vector { values: gradient.f_reshape([rows, 1, -1])? }), None))
+            Ok((Some(GradientForm::Vector { values: gradient.f_reshape([rows, 1, -1])? }), None))
         }
     }
 }

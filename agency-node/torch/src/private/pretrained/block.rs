@@ -3,7 +3,7 @@
 use tch::Tensor;
 use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork};
 
-use super::past::Seen;
+use super::kv_cache::BlockCache;
 use crate::private::nn::{Linear, Norm, Rotary};
 use crate::private::{Parameters, PrivateError, Tape};
 
@@ -39,7 +39,7 @@ impl Block {
         name: &str,
         network: &DecoderNetwork,
     ) -> Result<Self, PrivateError> {
-        let [width, hidden, heads, shared, own] = [
+        let [width, hidden, heads, kv_heads, head_width] = [
             network.width,
             network.hidden,
             network.heads,
@@ -47,7 +47,7 @@ impl Block {
             network.head_width,
         ]
         .map(i64::from);
-        let (queries, keys) = (heads * own, shared * own);
+        let (queries, keys) = (heads * head_width, kv_heads * head_width);
         let named = |part: &str| format!("{name}.{part}");
         let mut map = |part: &str, inputs, outputs, bias| {
             Linear::new(parameters, &named(part), inputs, outputs, bias)
@@ -79,7 +79,7 @@ impl Block {
         let head_norms = match network.head_norm {
             true => {
                 let [query, key] = ["self_attn.q_norm", "self_attn.k_norm"]
-                    .map(|part| norm(parameters, &named(part), network, own));
+                    .map(|part| norm(parameters, &named(part), network, head_width));
                 Some([query?, key?])
             }
             false => None,
@@ -89,13 +89,13 @@ impl Block {
     }
 
     /// All linear maps.
-    pub(super) fn maps(&self) -> impl Iterator<Item = &Linear> {
+    pub(super) fn linear_layers(&self) -> impl Iterator<Item = &Linear> {
         let others = [Some(&self.output), self.gate.as_ref(), Some(&self.up), Some(&self.down)];
         self.attention.iter().chain(others.into_iter().flatten())
     }
 
     /// Looks up a linear layer by the suffix of its name.
-    pub(super) fn map(&mut self, part: &str) -> Option<&mut Linear> {
+    pub(super) fn linear_layer_mut(&mut self, part: &str) -> Option<&mut Linear> {
         match part {
             "attn.c_attn" | "self_attn.q_proj" => self.attention.first_mut(),
             "self_attn.k_proj" => self.attention.get_mut(1),
@@ -114,7 +114,7 @@ impl Block {
         input: &Tensor,
         rotary: Option<&Rotary>,
         network: &DecoderNetwork,
-        past: Option<&mut Seen>,
+        past: Option<&mut BlockCache>,
     ) -> Result<Tensor, PrivateError> {
         let [first, second] = &self.norms;
         let normed = first.forward(tape, input)?;
@@ -136,34 +136,34 @@ impl Block {
         &self,
         tape: &mut Tape<'_>,
         input: &Tensor,
-        (rotary, past): (Option<&Rotary>, Option<&mut Seen>),
+        (rotary, past): (Option<&Rotary>, Option<&mut BlockCache>),
         network: &DecoderNetwork,
     ) -> Result<Tensor, PrivateError> {
-        let &[rows, places, _] = &input.size()[..] else {
+        let &[rows, length, _] = &input.size()[..] else {
             return Err(PrivateError::Network(format!("attention over {:?}", input.size())));
         };
-        let [heads, shared, own] =
+        let [heads, kv_heads, head_width] =
             [network.heads, network.key_value_heads, network.head_width].map(i64::from);
         let mut parts = Vec::with_capacity(3);
         for map in &self.attention {
             parts.push(map.forward(tape, input)?);
         }
         if let [all] = &parts[..] {
-            parts = all.f_split(heads * own, -1)?;
+            parts = all.f_split(heads * head_width, -1)?;
         }
         let split = |values: &Tensor, heads: i64| {
-            values.f_reshape([rows, places, heads, own])?.f_transpose(1, 2)
+            values.f_reshape([rows, length, heads, head_width])?.f_transpose(1, 2)
         };
         let [query, key, value] = &parts[..] else {
             return Err(PrivateError::Network("attention without query, key and value".into()));
         };
-        let (mut query, mut key) = (split(query, heads)?, split(key, shared)?);
-        let mut value = split(value, shared)?;
+        let (mut query, mut key) = (split(query, heads)?, split(key, kv_heads)?);
+        let mut value = split(value, kv_heads)?;
         if let Some([of_query, of_key]) = &self.head_norms {
             (query, key) = (of_query.forward(tape, &query)?, of_key.forward(tape, &key)?);
         }
         if let Some(rotary) = rotary {
-            (query, key) = (rotary.turn(&query)?, rotary.turn(&key)?);
+            (query, key) = (rotary.rotate(&query)?, rotary.rotate(&key)?);
         }
         // With cached keys, the one new token attends to all positions and needs no causal mask.
         let mut is_causal = true;
@@ -175,7 +175,7 @@ impl Block {
             }
             *past = Some((key.shallow_clone(), value.shallow_clone()));
         }
-        let seen = Tensor::f_scaled_dot_product_attention(
+        let attended = Tensor::f_scaled_dot_product_attention(
             &query,
             &key,
             &value,
@@ -183,8 +183,8 @@ impl Block {
             0.0,
             is_causal,
             None,
-            heads != shared,
+            heads != kv_heads,
         )?;
-        Ok(seen.f_transpose(1, 2)?.f_reshape([rows, places, heads * own])?)
+        Ok(attended.f_transpose(1, 2)?.f_reshape([rows, length, heads * head_width])?)
     }
 }

@@ -12,19 +12,19 @@ use crate::private::ops::linear;
 use crate::private::{PrivateError, Tape};
 
 /// Maximum total positions per batch, unless a single text has more.
-const PLACES: usize = if cfg!(test) { 40 } else { 1024 };
+const MAX_BATCH_POSITIONS: usize = if cfg!(test) { 40 } else { 1024 };
 
 /// Number of vocabulary entries per chunk of logits.
-const TOKENS: i64 = if cfg!(test) { 8 } else { 2048 };
+const VOCABULARY_CHUNK: i64 = if cfg!(test) { 8 } else { 2048 };
 
 /// Products of matrices are fastest where their rows are a multiple of this.
-const ROWS: usize = 16;
+const ROW_MULTIPLE: usize = 16;
 
 impl PretrainedDecoder {
     /// Returns the losses of each row of tokens `[B, T]` with targets `[B, T]`. Negative targets are ignored.
     ///
     /// # Errors
-    /// As [`read`](Self::read).
+    /// As [`copy_units`](Self::hidden_states).
     pub fn losses(
         &self,
         tape: &mut Tape<'_>,
@@ -39,63 +39,70 @@ impl PretrainedDecoder {
             ends.max().map(|last| last + 1)
         };
         let mut out = vec![TokenLosses::default(); rows.len()];
-        let at_once = 1usize << (PLACES / longest(&rows).unwrap_or(1)).max(1).ilog2();
-        for (number, (rows, out)) in rows.chunks(at_once).zip(out.chunks_mut(at_once)).enumerate() {
-            let Some(least) = longest(rows) else { continue };
-            let fits = |length: &usize| (length * rows.len()).is_multiple_of(ROWS);
-            let length = (least..context).find(fits).unwrap_or(context);
-            let own = tokens.f_narrow(0, (number * at_once) as i64, rows.len() as i64)?;
-            let value = self.read(tape, &own.f_narrow(1, 0, length as i64)?)?.f_flatten(0, 1)?;
+        let batch_size =
+            1usize << (MAX_BATCH_POSITIONS / longest(&rows).unwrap_or(1)).max(1).ilog2();
+        for (number, (rows, out)) in
+            rows.chunks(batch_size).zip(out.chunks_mut(batch_size)).enumerate()
+        {
+            let Some(min_length) = longest(rows) else { continue };
+            let fits = |length: &usize| (length * rows.len()).is_multiple_of(ROW_MULTIPLE);
+            let length = (min_length..context).find(fits).unwrap_or(context);
+            let own = tokens.f_narrow(0, (number * batch_size) as i64, rows.len() as i64)?;
+            let value =
+                self.hidden_states(tape, &own.f_narrow(1, 0, length as i64)?)?.f_flatten(0, 1)?;
             let all = rows.iter().flat_map(|row| &row[..length]).copied();
-            let (places, targets): (Vec<i64>, Vec<i64>) =
+            let (positions, targets): (Vec<i64>, Vec<i64>) =
                 (0..).zip(all).filter(|(_, target)| *target >= 0).unzip();
-            for (place, (nats, is_right)) in
-                places.iter().zip(self.at(tape, &value, &places, &targets)?)
+            for (place, (nats, is_correct)) in
+                positions.iter().zip(self.losses_at(tape, &value, &positions, &targets)?)
             {
                 let own = &mut out[*place as usize / length];
                 own.nats += nats;
                 own.tokens += 1;
-                own.right += u64::from(is_right);
+                own.correct += u64::from(is_correct);
             }
         }
         Ok(out)
     }
 
     /// The cross-entropy at some rows of `value` `[.., width]`, and whether the target is the most probable token.
-    fn at(
+    fn losses_at(
         &self,
         tape: &Tape<'_>,
         value: &Tensor,
-        places: &[i64],
+        positions: &[i64],
         targets: &[i64],
     ) -> Result<Vec<(f64, bool)>, PrivateError> {
         let parameters = tape.parameters();
         let filled = |values: &[i64]| {
             let mut values = values.to_vec();
-            values.resize(values.len().next_multiple_of(ROWS), 0);
+            values.resize(values.len().next_multiple_of(ROW_MULTIPLE), 0);
             Tensor::f_from_slice(&values)?.f_to(parameters.device())
         };
         let (value, wanted) =
-            (value.f_index_select(0, &filled(places)?)?, filled(targets)?.f_unsqueeze(1)?);
+            (value.f_index_select(0, &filled(positions)?)?, filled(targets)?.f_unsqueeze(1)?);
         let weight = parameters.value(self.output.unwrap_or(self.tokens))?;
-        let mut totals = vec![Total::NONE; places.len()];
-        for (first, weight) in (0i64..).step_by(TOKENS as usize).zip(weight.f_split(TOKENS, 0)?) {
+        let mut totals = vec![OnlineSoftmax::NONE; positions.len()];
+        for (first, weight) in
+            (0i64..).step_by(VOCABULARY_CHUNK as usize).zip(weight.f_split(VOCABULARY_CHUNK, 0)?)
+        {
             let size = weight.size().first().copied().unwrap_or(1);
             let mut logits = linear::forward(&value, &weight, None, parameters.products())?;
             let own =
                 logits.f_gather(1, &wanted.f_sub_scalar(first)?.f_clamp(0, size - 1)?, false)?;
-            let most = logits.f_amax([1], true)?;
-            let [own, largest] = [&own, &most].map(crate::tensors::to_f32);
+            let max_logit = logits.f_amax([1], true)?;
+            let [own, largest] = [&own, &max_logit].map(crate::tensors::to_f32);
             let (own, largest) = (own?, largest?);
             // Argmax is slow, and is needed only where the target's logit equals the maximum.
-            let mut first_largest = Vec::with_capacity(places.len());
+            let mut first_largest = Vec::with_capacity(positions.len());
             for (row, target) in targets.iter().enumerate() {
                 let may_be = (first..first + size).contains(target) && own[row] == largest[row];
                 let place =
                     || logits.f_select(0, row as i64)?.f_argmax(0, false)?.f_int64_value(&[]);
                 first_largest.push(may_be && first + place()? == *target);
             }
-            let sums = logits.f_sub_(&most)?.f_exp_()?.f_sum_dim_intlist(1, false, None::<Kind>)?;
+            let sums =
+                logits.f_sub_(&max_logit)?.f_exp_()?.f_sum_dim_intlist(1, false, None::<Kind>)?;
             for (row, (total, sum)) in
                 totals.iter_mut().zip(crate::tensors::to_f32(&sums)?).enumerate()
             {
@@ -107,7 +114,7 @@ impl PretrainedDecoder {
         }
         Ok(totals
             .iter()
-            .map(|total| (total.most + total.sum.ln() - total.target, total.is_right))
+            .map(|total| (total.max_logit + total.sum.ln() - total.target, total.is_correct))
             .collect())
     }
 }
@@ -115,26 +122,26 @@ impl PretrainedDecoder {
 /// The running softmax of one position over vocabulary chunks (Milakov and Gimelshein 2018, "Online normalizer
 /// calculation for softmax").
 #[derive(Clone)]
-struct Total {
+struct OnlineSoftmax {
     /// The largest logit, and the sum of `exp(logit - max_logit)`.
-    most: f64,
+    max_logit: f64,
     sum: f64,
     /// The target's logit, and whether it is the first of the largest.
     target: f64,
-    is_right: bool,
+    is_correct: bool,
 }
 
-impl Total {
+impl OnlineSoftmax {
     const NONE: Self =
-        Self { most: f64::NEG_INFINITY, sum: 0.0, target: f64::NAN, is_right: false };
+        Self { max_logit: f64::NEG_INFINITY, sum: 0.0, target: f64::NAN, is_correct: false };
 
     /// Merges the statistics of another vocabulary chunk.
-    fn add(&mut self, most: f64, sum: f64, is_right: bool) {
-        if most > self.most {
-            self.sum = self.sum * (self.most - most).exp() + sum;
-            (self.most, self.is_right) = (most, is_right);
+    fn add(&mut self, max_logit: f64, sum: f64, is_correct: bool) {
+        if max_logit > self.max_logit {
+            self.sum = self.sum * (self.max_logit - max_logit).exp() + sum;
+            (self.max_logit, self.is_correct) = (max_logit, is_correct);
         } else {
-            self.sum += sum * (most - self.most).exp();
+            self.sum += sum * (max_logit - self.max_logit).exp();
         }
     }
 }

@@ -4,8 +4,8 @@
 //! Tensors keep their checkpoint names. There is no dropout. The caller loads the weights.
 
 mod block;
+mod kv_cache;
 mod losses;
-mod past;
 
 use std::sync::{Mutex, PoisonError};
 
@@ -15,9 +15,9 @@ use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork, PREFIX, Rot
 
 use super::nn::{Norm, Rotary};
 use super::{Init, ParameterId, Parameters, PrivateError, Tape};
-use crate::kept::Kept;
+use crate::frozen_cache::FrozenCache;
 use block::{Block, norm};
-use past::Past;
+use kv_cache::KvCache;
 
 /// The network: token indices `[B, T]` to logits.
 #[derive(Debug)]
@@ -33,9 +33,9 @@ pub struct PretrainedDecoder {
     /// Number of blocks below the first adapter.
     frozen: usize,
     /// The cache of the frozen blocks' output for each text.
-    pub(crate) kept: Option<Kept>,
+    pub(crate) frozen_cache: Option<FrozenCache>,
     /// The key-value cache of the most recent text, for generation.
-    past: Mutex<Past>,
+    kv_cache: Mutex<KvCache>,
 }
 
 impl PretrainedDecoder {
@@ -64,16 +64,26 @@ impl PretrainedDecoder {
             false => Some(table("lm_head.weight", vocabulary)?),
         };
         let blocks =
-            (0..network.layers).map(|i| Block::new(parameters, &network.block(i), network));
+            (0..network.layers).map(|i| Block::new(parameters, &network.block_name(i), network));
         let blocks = blocks.collect::<Result<_, _>>()?;
         let norm = norm(parameters, last, network, width)?;
         let (network, past) = (network.clone(), Mutex::default());
-        Ok(Self { tokens, positions, blocks, norm, output, network, frozen: 0, kept: None, past })
+        Ok(Self {
+            tokens,
+            positions,
+            blocks,
+            norm,
+            output,
+            network,
+            frozen: 0,
+            frozen_cache: None,
+            kv_cache: past,
+        })
     }
 
     /// Returns the weights that are used only in matrix products.
-    pub(crate) fn maps(&self) -> Vec<ParameterId> {
-        let linear = self.blocks.iter().flat_map(Block::maps).map(|map| map.weight);
+    pub(crate) fn linear_weights(&self) -> Vec<ParameterId> {
+        let linear = self.blocks.iter().flat_map(Block::linear_layers).map(|map| map.weight);
         linear.chain(self.output).collect()
     }
 
@@ -87,11 +97,11 @@ impl PretrainedDecoder {
         lora: &LoraSpec,
     ) -> Result<(), PrivateError> {
         for number in lora.blocks(self.network.layers) {
-            let own = self.network.block(number);
-            for map in self.network.adapted(number, &lora.targets) {
+            let own = self.network.block_name(number);
+            for map in self.network.adapted_layers(number, &lora.targets) {
                 let part = map.name.strip_prefix(&own).unwrap_or_default().trim_start_matches('.');
                 let block = self.blocks.get_mut(number as usize);
-                let linear = block.and_then(|block| block.map(part));
+                let linear = block.and_then(|block| block.linear_layer_mut(part));
                 let linear = linear.ok_or_else(|| {
                     PrivateError::Network(format!("there is no linear layer {}", map.name))
                 })?;
@@ -104,30 +114,35 @@ impl PretrainedDecoder {
 
     /// Enables caching of the frozen blocks' output. `base` must identify everything besides the text that the output
     /// depends on.
-    pub(crate) fn keep(&mut self, lora: &LoraSpec, base: &str) {
+    pub(crate) fn enable_cache(&mut self, lora: &LoraSpec, base: &str) {
         self.frozen = lora.blocks(self.network.layers).start as usize;
-        self.kept = (self.frozen > 0).then(|| Kept::of(format!("{base} {}", self.frozen)));
+        self.frozen_cache =
+            (self.frozen > 0).then(|| FrozenCache::shared(format!("{base} {}", self.frozen)));
     }
 
     /// Returns the final hidden states, `[B, T, width]`.
     ///
     /// # Errors
     /// More tokens than it has positions for, or a failure of libtorch.
-    pub fn read(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
-        let value = match &self.kept {
-            Some(kept) => self.read_once(tape.parameters(), tokens, kept)?,
-            None => self.enter(tape.parameters(), tokens, 0)?,
+    pub fn hidden_states(
+        &self,
+        tape: &mut Tape<'_>,
+        tokens: &Tensor,
+    ) -> Result<Tensor, PrivateError> {
+        let value = match &self.frozen_cache {
+            Some(frozen_cache) => self.frozen_outputs(tape.parameters(), tokens, frozen_cache)?,
+            None => self.embed(tape.parameters(), tokens, 0)?,
         };
-        let value = self.pass(tape, value, self.frozen..self.blocks.len())?;
+        let value = self.run_blocks(tape, value, self.frozen..self.blocks.len())?;
         self.norm.forward(tape, &value)
     }
 
     /// Returns the cached input of the first block with adapters. Each text is computed separately.
-    fn read_once(
+    fn frozen_outputs(
         &self,
         parameters: &Parameters,
         tokens: &Tensor,
-        kept: &Kept,
+        frozen_cache: &FrozenCache,
     ) -> Result<Tensor, PrivateError> {
         let rows = tokens.size().first().copied().unwrap_or(0);
         let mut texts = Vec::new();
@@ -136,44 +151,44 @@ impl PretrainedDecoder {
             let own = tokens.f_index_select(0, &place)?;
             let record = crate::tensors::to_f32(&own)?;
             let make = || {
-                let value = self.enter(parameters, &own, 0)?;
-                Ok(vec![self.pass(&mut Tape::plain(parameters), value, 0..self.frozen)?])
+                let value = self.embed(parameters, &own, 0)?;
+                Ok(vec![self.run_blocks(&mut Tape::plain(parameters), value, 0..self.frozen)?])
             };
-            texts.extend(kept.or_make(&record, || no_grad(make))?);
+            texts.extend(frozen_cache.fetch_or_compute(&record, || no_grad(make))?);
         }
         Ok(Tensor::f_cat(&texts, 0)?)
     }
 
     /// Embeds tokens `[B, T]` that start at position `first`. The embeddings are always frozen.
-    fn enter(
+    fn embed(
         &self,
         parameters: &Parameters,
         tokens: &Tensor,
         first: i64,
     ) -> Result<Tensor, PrivateError> {
-        let &[_, places] = &tokens.size()[..] else {
+        let &[_, length] = &tokens.size()[..] else {
             return Err(PrivateError::Examples(format!("tokens of shape {:?}", tokens.size())));
         };
-        if first + places > i64::from(self.network.positions) {
-            let (all, most) = (first + places, self.network.positions);
-            let message = format!("{all} tokens, but the base model reads at most {most}");
+        if first + length > i64::from(self.network.positions) {
+            let (all, limit) = (first + length, self.network.positions);
+            let message = format!("{all} tokens, but the base model reads at most {limit}");
             return Err(PrivateError::Examples(message));
         }
         let mut tape = Tape::plain(parameters);
         let value = tape.embedding(tokens, self.tokens)?;
         let Some(positions) = self.positions else { return Ok(value) };
-        Ok(value.f_add(&parameters.value(positions)?.f_narrow(0, first, places)?)?)
+        Ok(value.f_add(&parameters.value(positions)?.f_narrow(0, first, length)?)?)
     }
 
     /// Runs a range of blocks.
-    fn pass(
+    fn run_blocks(
         &self,
         tape: &mut Tape<'_>,
         mut value: Tensor,
         blocks: std::ops::Range<usize>,
     ) -> Result<Tensor, PrivateError> {
-        let places = value.size().get(1).copied().unwrap_or(0);
-        let rotary = self.rotary(places, (value.kind(), value.device()))?;
+        let length = value.size().get(1).copied().unwrap_or(0);
+        let rotary = self.rotary(length, (value.kind(), value.device()))?;
         for block in self.blocks.get(blocks).unwrap_or_default() {
             value = block.forward(tape, &value, rotary.as_ref(), &self.network, None)?;
         }
@@ -184,21 +199,25 @@ impl PretrainedDecoder {
     /// token, only that token is processed.
     ///
     /// # Errors
-    /// As [`read`](Self::read).
-    pub fn read_last(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    /// As [`copy_units`](Self::hidden_states).
+    pub fn last_hidden_state(
+        &self,
+        tape: &mut Tape<'_>,
+        tokens: &Tensor,
+    ) -> Result<Tensor, PrivateError> {
         let text = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
-        let mut last = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut past = std::mem::take(&mut *last).before(&text, tape.parameters())?;
+        let mut last = self.kv_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut past = std::mem::take(&mut *last).reuse_for(&text, tape.parameters())?;
         let (first, all) = (past.len() as i64, text.len() as i64);
         let new = tokens.f_narrow(1, first, all - first)?;
-        let mut value = self.enter(tape.parameters(), &new, first)?;
+        let mut value = self.embed(tape.parameters(), &new, first)?;
         let rotary = self.rotary(all, (value.kind(), value.device()))?;
-        let rotary = rotary.map(|rotary| rotary.from(first)).transpose()?;
+        let rotary = rotary.map(|rotary| rotary.starting_at(first)).transpose()?;
         for (number, block) in self.blocks.iter().enumerate() {
-            let seen = Some(past.of_block(number));
-            value = block.forward(tape, &value, rotary.as_ref(), &self.network, seen)?;
+            let block_cache = Some(past.block_mut(number));
+            value = block.forward(tape, &value, rotary.as_ref(), &self.network, block_cache)?;
         }
-        *last = past.with(text);
+        *last = past.with_tokens(text);
         self.norm.forward(tape, &value.f_select(1, -1)?)
     }
 
@@ -206,14 +225,18 @@ impl PretrainedDecoder {
     ///
     /// # Errors
     /// A failure of libtorch.
-    pub fn told(&self, tape: &mut Tape<'_>, value: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn project_to_logits(
+        &self,
+        tape: &mut Tape<'_>,
+        value: &Tensor,
+    ) -> Result<Tensor, PrivateError> {
         tape.linear(value, self.output.unwrap_or(self.tokens), None)
     }
 
-    fn rotary(&self, places: i64, options: (Kind, Device)) -> Result<Option<Rotary>, PrivateError> {
+    fn rotary(&self, length: i64, options: (Kind, Device)) -> Result<Option<Rotary>, PrivateError> {
         let Some(base) = self.network.rotary_base else { return Ok(None) };
         let frequencies = frequencies(self.network.head_width, base, self.network.rotary_scaling);
-        Rotary::of_frequencies(places, &Tensor::f_from_slice(&frequencies)?, options).map(Some)
+        Rotary::from_frequencies(length, &Tensor::f_from_slice(&frequencies)?, options).map(Some)
     }
 }
 

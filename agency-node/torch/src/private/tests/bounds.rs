@@ -67,7 +67,7 @@ fn cancelling_positions_do_not_escape_the_clip() {
 fn norms_are_upper_bounds_and_tight() {
     for (kind, loose) in [(Kind::Double, 1e-12), (Kind::Float, 1e-6)] {
         let mut p = Parameters::new(kind, 1);
-        let network = models::emb(&mut p, 50, 16, 24, 10).unwrap();
+        let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
         let inputs = [super::indices(&[6, 12], 50, 2), super::indices(&[6], 10, 3)];
         let exact = naive(&network, &p, &inputs, &[1; 6]);
         for (bound, exact) in bounds(&network, &p, &inputs).iter().zip(exact) {

@@ -52,8 +52,9 @@ fn scales_of_several_dimensions_and_whole_parameters() {
         let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
             let rows = x[0].size()[0];
             let value = t.scale(&x[0], Some(weight), Some(bias))?.tanh();
-            let value = t.scale(&value, None, Some(bias))?.matmul(&t.copies(matrix, rows)?);
-            Ok(probe_loss(&(value * t.copies(number, rows)?.view([-1, 1, 1]))))
+            let value =
+                t.scale(&value, None, Some(bias))?.matmul(&t.broadcast_parameter(matrix, rows)?);
+            Ok(probe_loss(&(value * t.broadcast_parameter(number, rows)?.view([-1, 1, 1]))))
         });
         let inputs = [values(&[6, 4, 6], 2, kind)];
         agrees(&network, &p, &inputs);
@@ -66,7 +67,7 @@ fn a_parameter_for_each_row_has_the_gradient_of_that_row() {
     let mut p = Parameters::new(Kind::Double, 1);
     let weight = p.add("w", &[2], Init::Ones).unwrap();
     let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
-        let products = t.copies(weight, x[0].size()[0])? * &x[0];
+        let products = t.broadcast_parameter(weight, x[0].size()[0])? * &x[0];
         Ok(products.sum_dim_intlist(1, false, None::<Kind>))
     });
     let inputs = [Tensor::from_slice(&[3.0f64, 4.0, 0.0, 0.5]).view([2, 2])];

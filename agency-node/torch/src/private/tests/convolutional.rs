@@ -9,7 +9,7 @@ use crate::private::convolutional::{Convolutional, ConvolutionalOptions};
 
 fn network(kind: Kind, channels: &[u32], outputs: i64) -> (Parameters, Convolutional) {
     let image = ImageShape { height: 12, width: 10, channels: 2 };
-    let shape = CnnShape::of(image, channels, 3, 2).unwrap();
+    let shape = CnnShape::new(image, channels, 3, 2).unwrap();
     let options = ConvolutionalOptions { image: [12, 10, 2], kernel: 3, pool: 2, outputs };
     let mut p = Parameters::new(kind, 1);
     let network = Convolutional::new(&mut p, &shape, options).unwrap();

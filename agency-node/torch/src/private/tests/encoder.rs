@@ -27,7 +27,7 @@ struct Classifier {
 
 impl Classifier {
     fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
-        let value = self.encoder.enter(tape, tokens, 0)?;
+        let value = self.encoder.forward_until(tape, tokens, 0)?;
         let mean = self.encoder.mean_from(tape, value, tokens, 0)?;
         self.head.forward(tape, &mean)
     }

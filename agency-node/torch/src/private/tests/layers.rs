@@ -161,14 +161,14 @@ fn the_networks_of_the_benchmark() {
     models::mlp(&mut p, &[784, 1024, 1024, 10]).unwrap();
     assert_eq!(p.dimension(), 1_863_690);
     let mut p = Parameters::new(Kind::Float, 1);
-    models::emb(&mut p, 10_000, 128, 512, 10).unwrap();
+    models::embedding_classifier(&mut p, 10_000, 128, 512, 10).unwrap();
     assert_eq!(p.dimension(), 1_413_514);
     // Smaller ones of the same kind: a naive loop over millions takes long.
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::mlp(&mut p, &[20, 16, 16, 10]).unwrap();
     agrees(&network, &p, &[values(&[5, 20], 2, Kind::Float), labels.copy()]);
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::emb(&mut p, 50, 16, 24, 10).unwrap();
+    let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
     agrees(&network, &p, &[indices(&[5, 12], 50, 2), labels]);
 }
 

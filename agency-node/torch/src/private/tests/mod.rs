@@ -58,8 +58,8 @@ pub(super) fn clipped(
         let mut shape = tensor.size();
         let (flat, width) = (tensor.flatten(0, -1), shape[1..].iter().product::<i64>() as usize);
         inputs = match tensor.kind() {
-            Kind::Int64 => inputs.with_whole(flat.try_into()?, width, 0),
-            _ => inputs.with_real(flat.try_into()?, width),
+            Kind::Int64 => inputs.with_integers(flat.try_into()?, width, 0),
+            _ => inputs.with_floats(flat.try_into()?, width),
         };
         shape[0] = -1;
         forms.push((shape, tensor.kind()));
@@ -68,7 +68,7 @@ pub(super) fn clipped(
         let (any, lengths): (_, Vec<_>) =
             (vec![0.0; rows], persons.iter().map(|n| *n as u32).collect());
         let batch = Batch::with_units(Rows::new(&any, 1).unwrap(), &any, &lengths).unwrap();
-        inputs = inputs.in_units_of(&batch);
+        inputs = inputs.with_units_of(&batch);
     }
     let shaped = Net(|tape: &mut Tape<'_>, rows: &[Tensor]| {
         let tensors = rows

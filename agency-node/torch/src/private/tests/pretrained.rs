@@ -13,9 +13,9 @@ fn maps_in_bfloat16_give_the_same_products() {
         "model_type": "llama", "hidden_size": 32, "num_attention_heads": 4, "num_key_value_heads": 2, "num_hidden_layers": 2,
         "intermediate_size": 48, "vocab_size": 29, "max_position_embeddings": 16, "rms_norm_eps": 1e-5, "hidden_act": "silu",
     });
-    let network = DecoderNetwork::describe(&config).unwrap();
+    let network = DecoderNetwork::from_config(&config).unwrap();
     let made = |products| {
-        let mut parameters = Parameters::new(Kind::Float, 1).computed(Device::Cpu, products);
+        let mut parameters = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, products);
         let decoder = PretrainedDecoder::new(&mut parameters, &network).unwrap();
         let values: Vec<f32> =
             (0..parameters.dimension()).map(|i| 0.3 * (i as f32 * 0.37).sin()).collect();
@@ -26,8 +26,8 @@ fn maps_in_bfloat16_give_the_same_products() {
     let tokens = Tensor::from_slice(&[3i64, 1, 4, 1, 5, 9]).unsqueeze(0);
     let logits = |parameters: &Parameters, decoder: &PretrainedDecoder| {
         let mut tape = Tape::plain(parameters);
-        let value = decoder.read(&mut tape, &tokens).unwrap();
-        crate::tensors::to_f32(&decoder.told(&mut tape, &value).unwrap()).unwrap()
+        let value = decoder.hidden_states(&mut tape, &tokens).unwrap();
+        crate::tensors::to_f32(&decoder.project_to_logits(&mut tape, &value).unwrap()).unwrap()
     };
     let (full, decoder) = made(Kind::Float);
     let exact = logits(&full, &decoder);
@@ -38,8 +38,8 @@ fn maps_in_bfloat16_give_the_same_products() {
         parameters.all().map(|(_, _, value)| size(value)).sum()
     };
     let before = bytes(&mixed);
-    for map in decoder.maps() {
-        mixed.shorten(map).unwrap();
+    for map in decoder.linear_weights() {
+        mixed.cast_to_product_kind(map).unwrap();
     }
     assert_eq!(logits(&mixed, &decoder), converted);
     assert!(bytes(&mixed) < before * 6 / 10, "{} of {before}", bytes(&mixed));
@@ -63,7 +63,7 @@ fn texts_lose_together_what_each_loses_by_itself() {
     for (config, size) in [(&llama, 0.3), (&gpt2, 0.3), (&gpt2, 0.0)] {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let decoder =
-            PretrainedDecoder::new(&mut parameters, &DecoderNetwork::describe(config).unwrap())
+            PretrainedDecoder::new(&mut parameters, &DecoderNetwork::from_config(config).unwrap())
                 .unwrap();
         let values: Vec<f32> =
             (0..parameters.dimension()).map(|i| size * ((i * i % 1009) as f32).sin()).collect();
@@ -74,9 +74,10 @@ fn texts_lose_together_what_each_loses_by_itself() {
         // The positions that the loss covers. The fifth and sixth texts, which share a batch, have none.
         for (row, learned) in [0..12, 3..5, 0..1, 6..11, 0..0, 0..0, 2..9].into_iter().enumerate() {
             let text: Vec<i64> = (0..CONTEXT).map(|i| ((i * 7 + row * 3) % 29) as i64).collect();
-            let value = decoder.read(&mut tape, &Tensor::from_slice(&text).unsqueeze(0)).unwrap();
+            let value =
+                decoder.hidden_states(&mut tape, &Tensor::from_slice(&text).unsqueeze(0)).unwrap();
             let chances = decoder
-                .told(&mut tape, &value)
+                .project_to_logits(&mut tape, &value)
                 .unwrap()
                 .squeeze_dim(0)
                 .log_softmax(1, Kind::Double);
@@ -99,7 +100,7 @@ fn texts_lose_together_what_each_loses_by_itself() {
         let found = decoder.losses(&mut tape, &tokens, &targets).unwrap();
         assert_eq!(found.len(), wanted.len());
         for (found, (nats, tokens, right)) in found.iter().zip(wanted) {
-            assert_eq!((found.tokens, found.right), (tokens, right), "{config} {size}");
+            assert_eq!((found.tokens, found.correct), (tokens, right), "{config} {size}");
             assert!((found.nats - nats).abs() < 1e-4, "{} {nats}", found.nats);
         }
     }

@@ -44,7 +44,7 @@ fn a_causal_position_does_not_see_later_ones_and_rotary_positions_are_relative()
     // Dot products of rotated vectors depend only on the relative position.
     let rotary = Rotary::new(6, 4, 10_000.0, (Kind::Double, Device::Cpu)).unwrap();
     let (q, k) = (values(&[4], 4, Kind::Double), values(&[4], 5, Kind::Double));
-    let turned = |v: &Tensor| rotary.turn(&v.expand([1, 1, 6, 4], false)).unwrap().view([6, 4]);
+    let turned = |v: &Tensor| rotary.rotate(&v.expand([1, 1, 6, 4], false)).unwrap().view([6, 4]);
     let products = turned(&q).matmul(&turned(&k).tr());
     for distance in 0..4 {
         let diagonal = products.diagonal(distance, 0, 1);
@@ -132,7 +132,7 @@ fn products_in_bfloat16_change_a_clipped_sum_by_a_hundredth_and_not_by_nothing()
         BlockOptions { attention: ATTENTION, hidden: 12, gated: true, rms: true, eps: 1e-5 };
     let inputs = [indices(&[6, 5], 11, 2), indices(&[6, 5], 11, 3)];
     let sum = |products| {
-        let mut p = Parameters::new(Kind::Float, 1).computed(Device::Cpu, products);
+        let mut p = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, products);
         let network = models::decoder(&mut p, 11, 2, options).unwrap();
         let sum = clipped(&network, &p, (&inputs, None), 0.5, 4).unwrap();
         assert_eq!(sum.non_finite, 0);

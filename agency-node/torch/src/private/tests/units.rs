@@ -4,7 +4,7 @@ use tch::{Kind, Tensor};
 
 use super::{Net, agrees_by_units, clipped, distance, indices, norm, probe_loss, values};
 use crate::private::nn::Linear;
-use crate::private::{Geometry, Init, Parameters, Tape, independence, models};
+use crate::private::{Geometry, Init, Parameters, Tape, models, probe_independence};
 
 #[test]
 fn persons_are_summed_before_the_norm_by_every_kind_of_operation() {
@@ -26,9 +26,9 @@ fn persons_are_summed_before_the_norm_by_every_kind_of_operation() {
     agrees_by_units(&network, &p, &inputs, &[1, 3, 2, 1, 1], &[8, 3, 2]);
 }
 
-fn classifier() -> (Parameters, models::Emb, [Tensor; 2]) {
+fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {
     let mut p = Parameters::new(Kind::Float, 1);
-    let network = models::emb(&mut p, 50, 16, 24, 10).unwrap();
+    let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
     (p, network, [indices(&[8, 12], 50, 2), indices(&[8], 10, 3)])
 }
 
@@ -47,14 +47,14 @@ fn no_rows_give_exact_zeros() {
     let (p, network, inputs) = classifier();
     let none = inputs.map(|input| input.narrow(0, 0, 0));
     let sum = clipped(&network, &p, (&none, None), 1.0, 4).unwrap();
-    assert_eq!((sum.within, sum.non_finite), (0, 0));
+    assert_eq!((sum.unclipped, sum.non_finite), (0, 0));
     assert!(sum.sum.iter().all(|v| *v == 0.0));
 }
 
 #[test]
 fn values_that_are_not_finite_add_exact_zeros() {
     // With several threads, libtorch's convolutions treat slots differently.
-    crate::one_thread();
+    crate::use_single_thread();
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::cnn(&mut p).unwrap();
     let images = values(&[6, 1, 28, 28], 2, Kind::Float);
@@ -103,11 +103,11 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
 #[test]
 fn company_does_not_change_a_rows_bits() {
     let (p, network, inputs) = classifier();
-    assert!(independence(&network, &p, &inputs, 16).unwrap().of_company);
+    assert!(probe_independence(&network, &p, &inputs, 16).unwrap().of_other_rows);
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::cnn(&mut p).unwrap();
     let inputs = [values(&[6, 1, 28, 28], 2, Kind::Float), indices(&[6], 10, 3)];
-    assert!(independence(&network, &p, &inputs, 16).unwrap().of_company);
+    assert!(probe_independence(&network, &p, &inputs, 16).unwrap().of_other_rows);
 }
 
 #[test]
@@ -121,13 +121,13 @@ fn rows_that_see_each_other_are_noticed() {
         let mean = value.mean_dim(0, true, None::<Kind>);
         Ok(probe_loss(&(value - mean)))
     });
-    assert!(!independence(&normed, &p, &inputs, 12).unwrap().of_company);
+    assert!(!probe_independence(&normed, &p, &inputs, 12).unwrap().of_other_rows);
     // A slot that is treated differently.
     let placed = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         let value = layer.forward(t, &x[0])?;
         let slots = Tensor::arange(12, (Kind::Float, tch::Device::Cpu)).view([12, 1]);
         Ok(probe_loss(&(value * (slots * 1e-6 + 1.0))))
     });
-    let found = independence(&placed, &p, &inputs, 12).unwrap();
-    assert!(found.of_company && !found.of_place);
+    let found = probe_independence(&placed, &p, &inputs, 12).unwrap();
+    assert!(found.of_other_rows && !found.of_position);
 }

@@ -28,27 +28,27 @@ impl Network {
     }
 
     /// Returns the target values, if the network predicts values of the row itself.
-    pub(super) fn wanted<'a>(&self, row: &'a [f32]) -> Option<&'a [f32]> {
+    pub(super) fn targets<'a>(&self, row: &'a [f32]) -> Option<&'a [f32]> {
         Some(match self.graph.target? {
             Target::Inputs => row,
-            Target::Features => &row[self.reads()..],
+            Target::Features => &row[self.input_width()..],
         })
     }
 
     /// Number of leading values of a row that the network reads.
-    fn reads(&self) -> usize {
+    fn input_width(&self) -> usize {
         let numbers = self.graph.inputs.iter().map(|input| input.shape.iter().product::<u32>());
         numbers.sum::<u32>() as usize
     }
 
     /// Returns the network's output for one row.
-    pub(super) fn answer(&self, parameters: &[f64], row: &[f64]) -> Vec<f64> {
+    pub(super) fn forward(&self, parameters: &[f64], row: &[f64]) -> Vec<f64> {
         let tensor = |name: &String| &parameters[self.tensors[name].clone()];
         // All supported steps are elementwise or act on the last dimension, so shapes are not tracked.
-        let mut values = vec![row[..self.reads()].to_vec()];
+        let mut values = vec![row[..self.input_width()].to_vec()];
         for step in &self.graph.steps {
             let value = |number: u32| &values[number as usize];
-            let given: Vec<f64> = match step {
+            let output: Vec<f64> = match step {
                 Step::Map(map) if map.f == Function::Relu => {
                     value(map.x).iter().map(|x| x.max(0.0)).collect()
                 }
@@ -79,7 +79,7 @@ impl Network {
                 }
                 other => panic!("the oracle does not know {other:?}"),
             };
-            values.push(given);
+            values.push(output);
         }
         values.pop().expect("an answer")
     }

@@ -3,17 +3,17 @@
 mod cox;
 mod graph;
 mod images;
-mod told;
+mod label_kind;
 
 use tributary_job::family::{Cnn, ModelSpec};
 
 use crate::numerics::mlp::MlpShape;
-pub use told::Told;
+pub use label_kind::LabelKind;
 
 /// A model that the oracle implements.
-pub(super) enum Subject {
+pub(super) enum OracleModel {
     /// Fully connected layers.
-    Perceptron(MlpShape, Told),
+    Perceptron(MlpShape, LabelKind),
     /// Convolutions and a head.
     Images(images::Images),
     /// A proportional hazards model.
@@ -22,11 +22,18 @@ pub(super) enum Subject {
     Graph(Box<graph::Network>),
 }
 
-impl Subject {
+impl OracleModel {
     /// The model from `inputs` features to `outputs` logits.
-    pub(super) fn of(model: &ModelSpec, inputs: usize, outputs: usize, told: Told) -> Self {
+    pub(super) fn new(
+        model: &ModelSpec,
+        inputs: usize,
+        outputs: usize,
+        label_kind: LabelKind,
+    ) -> Self {
         match model {
-            ModelSpec::Mlp(_) => Self::Perceptron(MlpShape::of(model, inputs, outputs), told),
+            ModelSpec::Mlp(_) => {
+                Self::Perceptron(MlpShape::new(model, inputs, outputs), label_kind)
+            }
             ModelSpec::Cnn(Cnn { image, channels, kernel, pool, .. }) => {
                 let sides = (*kernel as usize, *pool as usize);
                 Self::Images(images::Images::new(*image, channels, sides, outputs))
@@ -50,7 +57,7 @@ impl Subject {
         match self {
             Self::Perceptron(shape, _) => perceptron(shape, parameters, row),
             Self::Images(images) => images.logits(parameters, &row),
-            Self::Graph(network) => network.answer(parameters, &row),
+            Self::Graph(network) => network.forward(parameters, &row),
             Self::Cox(_) => panic!("hazards are no logits"),
         }
     }
@@ -68,15 +75,15 @@ impl Subject {
             return cox::loss(ends, &logits, label[0]);
         }
         match self {
-            Self::Perceptron(_, told) => told.loss(&logits, label),
-            _ => Told::Classes.loss(&logits, label),
+            Self::Perceptron(_, label_kind) => label_kind.loss(&logits, label),
+            _ => LabelKind::Classes.loss(&logits, label),
         }
     }
 
     /// Returns the mean squared error, if the network predicts values of the row itself.
     fn squared_error(&self, parameters: &[f64], row: &[f32]) -> Option<f64> {
         let Self::Graph(network) = self else { return None };
-        let wanted = network.wanted(row)?;
+        let wanted = network.targets(row)?;
         let answer = self.logits(parameters, row);
         assert_eq!(answer.len(), wanted.len(), "a number for each that is learned");
         let squares = answer.iter().zip(wanted).map(|(a, w)| (a - f64::from(*w)).powi(2));
@@ -106,8 +113,8 @@ fn perceptron(shape: &MlpShape, parameters: &[f64], mut values: Vec<f64>) -> Vec
 
 /// Returns the expected prediction: class or event probabilities, the raw output for numeric and count targets, or the
 /// squared error if the model predicts values of the row itself.
-pub(super) fn probabilities(subject: &Subject, parameters: &[f64], row: &[f32]) -> Vec<f64> {
-    if let Subject::Cox(cox) = subject {
+pub(super) fn probabilities(subject: &OracleModel, parameters: &[f64], row: &[f32]) -> Vec<f64> {
+    if let OracleModel::Cox(cox) = subject {
         return vec![cox.probability(parameters, row)];
     }
     if let Some(error) = subject.squared_error(parameters, row) {
@@ -117,7 +124,7 @@ pub(super) fn probabilities(subject: &Subject, parameters: &[f64], row: &[f32]) 
     if subject.intervals().is_some() {
         return vec![cox::probability(&logits)];
     }
-    if let Subject::Perceptron(_, Told::Number | Told::Count) = subject {
+    if let OracleModel::Perceptron(_, LabelKind::Number | LabelKind::Count) = subject {
         return logits;
     }
     if let [z] = logits[..] {
@@ -134,7 +141,7 @@ fn log_sum_exp(logits: &[f64]) -> f64 {
 
 /// Central finite differences of the loss with respect to the given coordinates.
 pub(super) fn gradient(
-    subject: &Subject,
+    subject: &OracleModel,
     parameters: &[f64],
     row: &[f32],
     label: &[f32],

@@ -2,8 +2,8 @@
 
 mod pass;
 mod shape;
-mod slopes;
 mod sparse;
+mod sparse_matrix;
 mod weights;
 
 use std::num::NonZeroUsize;
@@ -13,7 +13,7 @@ use tributary_job::family::Cnn;
 use super::records::{Gradient, Network, RecordTrainer, Sizes};
 use crate::trainer::{Trainer, TrainerError};
 use pass::Pass;
-use shape::{Map, Shape};
+use shape::{LinearMap, Shape};
 use weights::Weights;
 
 const NAME: &str = "images";
@@ -29,7 +29,7 @@ pub fn image_trainer(
     outputs: usize,
     threads: NonZeroUsize,
 ) -> Result<Box<dyn Trainer>, TrainerError> {
-    let shape = Shape::of(model, inputs, outputs)?;
+    let shape = Shape::new(model, inputs, outputs)?;
     Ok(Box::new(RecordTrainer::new(shape, threads)))
 }
 
@@ -50,7 +50,7 @@ impl Network for Shape {
     }
 
     fn weights(&self, parameters: &[f32]) -> Vec<Weights> {
-        self.maps().map(|map| Weights::of(map, parameters)).collect()
+        self.maps().map(|map| Weights::from_parameters(map, parameters)).collect()
     }
 
     fn pass(&self) -> Pass {
@@ -59,7 +59,7 @@ impl Network for Shape {
 
     fn forward<'a>(&self, maps: &Vec<Weights>, pass: &'a mut Pass, image: &[f32]) -> &'a [f32] {
         pass.forward(self, maps, image);
-        &pass.answer
+        &pass.output
     }
 
     fn backward(&self, maps: &Vec<Weights>, pass: &mut Pass, label: f32, out: &mut Gradient<f32>) {
@@ -78,7 +78,7 @@ impl Network for Shape {
 
     fn flatten(&self, sum: &Gradient<f64>, out: &mut [f64]) {
         for (map, matrices) in self.maps().zip(sum.0.chunks_exact(2)) {
-            let Map { inputs, outputs, .. } = *map;
+            let LinearMap { inputs, outputs, .. } = *map;
             let (mut ordered, mut bias) = (vec![0.0; inputs * outputs], vec![0.0; outputs]);
             let filters = ordered.chunks_exact_mut(inputs).enumerate();
             filters.for_each(|(filter, row)| matrices[0].read_row(filter, row));

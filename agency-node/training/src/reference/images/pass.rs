@@ -6,29 +6,29 @@
 use pulp::{Arch, Simd, WithSimd};
 
 use super::shape::{Block, Shape};
-use super::slopes::Slopes;
 use super::sparse::{Lines, add_patches, add_product};
+use super::sparse_matrix::SparseMatrix;
 use super::weights::Weights;
 use crate::numerics::softmax;
 use crate::reference::panels::{LANES, Lanes, Panels};
-use crate::reference::product::{After, product};
+use crate::reference::product::{Epilogue, product};
 use crate::reference::records::Gradient;
 
 /// Sentinel position for a pooling window whose maximum ReLU set to zero.
-const NONE: u32 = u32::MAX;
+const NO_POSITION: u32 = u32::MAX;
 
 /// Activations and gradients of one image.
 pub(super) struct Pass {
     blocks: Vec<BlockPass>,
     /// The head's input and output, one row each.
-    read: Panels<f32>,
+    head_input: Panels<f32>,
     logits: Panels<f32>,
     /// Gradients with respect to a layer's output, `[outputs, positions]`, and their transpose.
-    slopes: Slopes,
-    by_position: Slopes,
+    gradients: SparseMatrix,
+    by_position: SparseMatrix,
     row: Vec<f32>,
     patch: Vec<f32>,
-    pub(super) answer: Vec<f32>,
+    pub(super) output: Vec<f32>,
 }
 
 struct BlockPass {
@@ -37,9 +37,9 @@ struct BlockPass {
     /// `[positions, inputs]`.
     patches: Panels<f32>,
     /// The convolution's output, `[positions, filters]`.
-    given: Panels<f32>,
-    /// For each pooled pixel and filter the position of the largest value, or [`NONE`].
-    largest: Vec<[u32; LANES]>,
+    convolved: Panels<f32>,
+    /// For each pooled pixel and filter the position of the largest value, or [`NO_POSITION`].
+    argmax: Vec<[u32; LANES]>,
 }
 
 impl Pass {
@@ -51,19 +51,19 @@ impl Pass {
             BlockPass {
                 image: Vec::new(),
                 patches: Panels::new(positions, map.inputs),
-                given: Panels::new(positions, map.outputs),
-                largest: vec![[NONE; LANES]; panels * pixels],
+                convolved: Panels::new(positions, map.outputs),
+                argmax: vec![[NO_POSITION; LANES]; panels * pixels],
             }
         };
         Self {
             blocks: shape.blocks.iter().map(block).collect(),
-            read: Panels::new(1, shape.head.inputs),
+            head_input: Panels::new(1, shape.head.inputs),
             logits: Panels::new(1, shape.head.outputs),
-            slopes: Slopes::default(),
-            by_position: Slopes::default(),
+            gradients: SparseMatrix::default(),
+            by_position: SparseMatrix::default(),
             row: Vec::new(),
             patch: Vec::new(),
-            answer: vec![0.0; shape.head.outputs],
+            output: vec![0.0; shape.head.outputs],
         }
     }
 
@@ -71,18 +71,32 @@ impl Pass {
     pub(super) fn forward(&mut self, shape: &Shape, maps: &[Weights], image: &[f32]) {
         self.row.clear();
         self.row.extend_from_slice(image);
-        for ((block, map), own) in shape.blocks.iter().zip(maps).zip(&mut self.blocks) {
-            std::mem::swap(&mut own.image, &mut self.row);
-            block.unfold(&own.image, &mut self.patch, &mut own.patches);
+        for ((block, map), block_pass) in shape.blocks.iter().zip(maps).zip(&mut self.blocks) {
+            std::mem::swap(&mut block_pass.image, &mut self.row);
+            block.unfold(&block_pass.image, &mut self.patch, &mut block_pass.patches);
             let (start, positions) = (Some(&map.bias), block.positions());
-            let (patches, filters) = (&own.patches, &map.forward);
-            product(patches, filters, start, After::Nothing, positions, &mut own.given);
-            block.pool(&own.given, &mut own.largest, &mut self.row);
+            let (patches, filters) = (&block_pass.patches, &map.forward);
+            product(
+                patches,
+                filters,
+                start,
+                Epilogue::Identity,
+                positions,
+                &mut block_pass.convolved,
+            );
+            block.pool(&block_pass.convolved, &mut block_pass.argmax, &mut self.row);
         }
         let Some(head) = maps.last() else { return };
-        self.read.write_row(0, &self.row);
-        product(&self.read, &head.forward, Some(&head.bias), After::Nothing, 1, &mut self.logits);
-        self.logits.read_row(0, &mut self.answer);
+        self.head_input.write_row(0, &self.row);
+        product(
+            &self.head_input,
+            &head.forward,
+            Some(&head.bias),
+            Epilogue::Identity,
+            1,
+            &mut self.logits,
+        );
+        self.logits.read_row(0, &mut self.output);
     }
 
     /// Adds the gradient of the image's loss. Comes after [`Self::forward`].
@@ -93,15 +107,15 @@ impl Pass {
         label: f32,
         out: &mut Gradient<f32>,
     ) {
-        match &mut self.answer[..] {
+        match &mut self.output[..] {
             [logit] => *logit = crate::numerics::target::sigmoid(*logit) - label,
             row => softmax::gradient(row, label),
         }
-        let Self { blocks, slopes, by_position, row, .. } = self;
+        let Self { blocks, gradients: slopes, by_position, row, .. } = self;
         let (Some(head), [.., weight, bias]) = (maps.last(), &mut out.0[..]) else { return };
-        slopes.clear(self.answer.len());
-        self.answer.iter().for_each(|slope| slopes.push([(Some(0), *slope)].into_iter()));
-        add(slopes, &self.read, (weight, bias));
+        slopes.clear(self.output.len());
+        self.output.iter().for_each(|slope| slopes.push([(Some(0), *slope)].into_iter()));
+        add_layer_gradient(slopes, &self.head_input, (weight, bias));
         by_position.transpose(slopes, 1);
         row.clear();
         row.resize(shape.head.inputs, 0.0);
@@ -109,17 +123,17 @@ impl Pass {
         add_patches(by_position, &head.filters, whole, |_| 0, row);
         let gradients = out.0.chunks_exact_mut(2);
         let blocks = shape.blocks.iter().zip(maps).zip(blocks).zip(gradients).enumerate().rev();
-        for (number, (((block, map), own), gradient)) in blocks {
-            block.spread(row, &own.largest, slopes);
+        for (number, (((block, map), block_pass), gradient)) in blocks {
+            block.pool_backward(row, &block_pass.argmax, slopes);
             if let [weight, bias] = gradient {
-                add(slopes, &own.patches, (weight, bias));
+                add_layer_gradient(slopes, &block_pass.patches, (weight, bias));
             }
             // The gradient with respect to the input image is not needed.
             if number > 0 {
                 by_position.transpose(slopes, block.positions());
                 row.clear();
-                row.resize(own.image.len(), 0.0);
-                let first = |position| block.first(position);
+                row.resize(block_pass.image.len(), 0.0);
+                let first = |position| block.patch_offset(position);
                 add_patches(by_position, &map.filters, block.lines(), first, row);
             }
         }
@@ -127,20 +141,20 @@ impl Pass {
 }
 
 /// A SIMD kernel with its arguments, compiled for each instruction set.
-enum Loop<'a> {
+enum Kernel<'a> {
     Unfold(&'a Block, &'a [f32], &'a mut Vec<f32>, &'a mut Panels<f32>),
     Pool(&'a Block, &'a Panels<f32>, &'a mut [[u32; LANES]], &'a mut Vec<f32>),
 }
 
-impl WithSimd for Loop<'_> {
+impl WithSimd for Kernel<'_> {
     type Output = ();
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
         match self {
             Self::Unfold(block, image, patch, out) => block.unfold_positions(image, patch, out),
-            Self::Pool(block, given, largest, image) => {
-                block.pool_pixels(simd, given, largest, image);
+            Self::Pool(block, convolved, argmax, image) => {
+                block.pool_pixels(simd, convolved, argmax, image);
             }
         }
     }
@@ -155,35 +169,35 @@ impl Block {
 
     /// Extracts the patch of each output position (im2col). `patch` is a scratch buffer.
     fn unfold(&self, image: &[f32], patch: &mut Vec<f32>, out: &mut Panels<f32>) {
-        Arch::new().dispatch(Loop::Unfold(self, image, patch, out));
+        Arch::new().dispatch(Kernel::Unfold(self, image, patch, out));
     }
 
     /// Applies max-pooling and ReLU. NaN propagates, so that a non-finite record is detected.
-    fn pool(&self, given: &Panels<f32>, largest: &mut [[u32; LANES]], image: &mut Vec<f32>) {
-        Arch::new().dispatch(Loop::Pool(self, given, largest, image));
+    fn pool(&self, convolved: &Panels<f32>, argmax: &mut [[u32; LANES]], image: &mut Vec<f32>) {
+        Arch::new().dispatch(Kernel::Pool(self, convolved, argmax, image));
     }
 
     #[inline(always)]
     fn unfold_positions(&self, image: &[f32], patch: &mut Vec<f32>, out: &mut Panels<f32>) {
         let Lines { length, stride, .. } = self.lines();
         if length <= LANES {
-            return self.unfold_numbers(image, out);
+            return self.unfold_elements(image, out);
         }
         patch.clear();
-        patch.resize(out.count() * LANES, 0.0);
+        patch.resize(out.panel_count() * LANES, 0.0);
         for position in 0..self.positions() {
-            let first = self.first(position);
+            let first = self.patch_offset(position);
             for line in 0..self.kernel {
                 let from = &image[first + line * stride..][..length];
                 patch[line * length..][..length].copy_from_slice(from);
             }
-            out.write_whole_row(position, patch);
+            out.write_padded_row(position, patch);
         }
     }
 
     /// Unfolds one patch element at a time over all positions, which is faster than copying short lines.
     #[inline(always)]
-    fn unfold_numbers(&self, image: &[f32], out: &mut Panels<f32>) {
+    fn unfold_elements(&self, image: &[f32], out: &mut Panels<f32>) {
         let Lines { length, stride, .. } = self.lines();
         let [height, width] = self.convolved;
         for input in 0..self.map.inputs {
@@ -199,7 +213,7 @@ impl Block {
     }
 
     /// Returns the image offset of a position's patch.
-    fn first(&self, position: usize) -> usize {
+    fn patch_offset(&self, position: usize) -> usize {
         let (y, x) = (position / self.convolved[1], position % self.convolved[1]);
         (y * self.width + x) * self.channels
     }
@@ -208,19 +222,19 @@ impl Block {
     fn pool_pixels<S: Simd>(
         &self,
         simd: S,
-        given: &Panels<f32>,
-        largest: &mut [[u32; LANES]],
+        convolved: &Panels<f32>,
+        argmax: &mut [[u32; LANES]],
         image: &mut Vec<f32>,
     ) {
         let (filters, pixels) = (self.map.outputs, self.pooled[0] * self.pooled[1]);
         image.clear();
         image.resize(self.values(), 0.0);
-        for (number, panel) in given.panels().enumerate() {
+        for (number, panel) in convolved.panels().enumerate() {
             let lanes = number * LANES..filters.min((number + 1) * LANES);
             for pixel in 0..pixels {
                 let (y, x) = (pixel / self.pooled[1], pixel % self.pooled[1]);
                 let first = (y * self.convolved[1] + x) * self.pool;
-                let (mut best, mut which) = ([0.0f32; LANES], [NONE; LANES]);
+                let (mut best, mut which) = ([0.0f32; LANES], [NO_POSITION; LANES]);
                 for line in 0..self.pool {
                     let start = first + line * self.convolved[1];
                     for (column, Lanes(values)) in panel[start..][..self.pool].iter().enumerate() {
@@ -245,30 +259,34 @@ impl Block {
                     Some(to) => *to = best,
                     None => to.copy_from_slice(&best[..to.len()]),
                 }
-                largest[number * pixels + pixel] = which;
+                argmax[number * pixels + pixel] = which;
             }
         }
     }
 
     /// Backpropagates through pooling. The gradient, `[filters, positions]`, goes to each window's maximum if that is
     /// positive.
-    fn spread(&self, image: &[f32], largest: &[[u32; LANES]], slopes: &mut Slopes) {
+    fn pool_backward(&self, image: &[f32], argmax: &[[u32; LANES]], slopes: &mut SparseMatrix) {
         let (filters, pixels) = (self.map.outputs, self.pooled[0] * self.pooled[1]);
         slopes.clear(image.len());
         for filter in 0..filters {
-            let largest = &largest[filter / LANES * pixels..][..pixels];
+            let argmax = &argmax[filter / LANES * pixels..][..pixels];
             let image = image[filter..].iter().step_by(filters);
-            slopes.push(largest.iter().zip(image).map(|(positions, slope)| {
+            slopes.push(argmax.iter().zip(image).map(|(positions, slope)| {
                 let position = positions[filter % LANES];
-                ((position != NONE).then_some(position), *slope)
+                ((position != NO_POSITION).then_some(position), *slope)
             }));
         }
     }
 }
 
 /// Accumulates a layer's weight and bias gradients from its output gradients, `[outputs, positions]`, and its inputs.
-fn add(slopes: &Slopes, read: &Panels<f32>, (weight, bias): (&mut Panels<f32>, &mut Panels<f32>)) {
-    add_product(slopes, read, weight);
+fn add_layer_gradient(
+    slopes: &SparseMatrix,
+    inputs: &Panels<f32>,
+    (weight, bias): (&mut Panels<f32>, &mut Panels<f32>),
+) {
+    add_product(slopes, inputs, weight);
     for row in 0..slopes.rows() {
         let sum = &mut bias.lanes_mut(row / LANES, 0)[row % LANES];
         slopes.row(row).iter().for_each(|(_, slope)| *sum += slope);

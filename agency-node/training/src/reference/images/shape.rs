@@ -9,7 +9,7 @@ use tributary_job::family::{Cnn, Family as _};
 use crate::trainer::TrainerError;
 
 /// A linear map at each position of an image.
-pub(super) struct Map {
+pub(super) struct LinearMap {
     /// Number of inputs per position.
     pub(super) inputs: usize,
     /// Number of outputs per position.
@@ -22,7 +22,7 @@ pub(super) struct Map {
 
 /// A convolution followed by max-pooling.
 pub(super) struct Block {
-    pub(super) map: Map,
+    pub(super) map: LinearMap,
     /// Width of the input image in pixels.
     pub(super) width: usize,
     pub(super) channels: usize,
@@ -37,14 +37,14 @@ pub(super) struct Block {
 /// The dimensions of the whole network.
 pub(super) struct Shape {
     pub(super) blocks: Vec<Block>,
-    pub(super) head: Map,
+    pub(super) head: LinearMap,
     pub(super) dimension: usize,
     /// Values of an image.
     pub(super) inputs: usize,
 }
 
 impl Shape {
-    pub(super) fn of(model: &Cnn, inputs: usize, outputs: usize) -> Result<Self, TrainerError> {
+    pub(super) fn new(model: &Cnn, inputs: usize, outputs: usize) -> Result<Self, TrainerError> {
         let size = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
         let expected = size(model.image.values());
         if expected != inputs {
@@ -72,7 +72,7 @@ impl Shape {
             let order = |read: usize| read % channels * kernel * kernel + read / channels;
             let inputs = channels * kernel * kernel;
             let order = (0..inputs).map(order).collect();
-            let map = Map { inputs, outputs: size(block.filters), weight, bias, order };
+            let map = LinearMap { inputs, outputs: size(block.filters), weight, bias, order };
             let (convolved, pooled) = (block.convolved.map(size), block.pooled.map(size));
             blocks.push(Block { map, width, channels, kernel, convolved, pool, pooled });
             width = pooled[1];
@@ -82,12 +82,12 @@ impl Shape {
             (size(shape.head_inputs), blocks.last().map_or(1, |block| block.map.outputs));
         let pixels = values / filters.max(1);
         let order = (0..values).map(|read| read % filters * pixels + read / filters).collect();
-        let head = Map { inputs: values, outputs, weight, bias, order };
+        let head = LinearMap { inputs: values, outputs, weight, bias, order };
         Ok(Self { blocks, head, dimension: layout.total(), inputs })
     }
 
     /// The maps, first to last.
-    pub(super) fn maps(&self) -> impl Iterator<Item = &Map> {
+    pub(super) fn maps(&self) -> impl Iterator<Item = &LinearMap> {
         self.blocks.iter().map(|block| &block.map).chain([&self.head])
     }
 }
@@ -104,7 +104,7 @@ impl Block {
     }
 }
 
-impl Map {
+impl LinearMap {
     /// Reads the filters into `ordered` as channels-last `[outputs, inputs]`, and returns the bias.
     pub(super) fn read<'a>(&self, flat: &'a [f32], ordered: &mut Vec<f32>) -> &'a [f32] {
         ordered.clear();

@@ -6,16 +6,16 @@
 
 use pulp::{Arch, Simd, WithSimd};
 
-use super::slopes::Slopes;
+use super::sparse_matrix::SparseMatrix;
 use crate::reference::panels::{LANES, Panels};
 
 /// `out += gradients * right`. Shapes: `gradients` `[rows, inner]`, `right` `[inner, width]`, `out` `[rows, width]`.
-pub(super) fn add_product(slopes: &Slopes, right: &Panels<f32>, out: &mut Panels<f32>) {
-    Arch::new().dispatch(Product { slopes, right, out });
+pub(super) fn add_product(gradients: &SparseMatrix, right: &Panels<f32>, out: &mut Panels<f32>) {
+    Arch::new().dispatch(Product { gradients, right, out });
 }
 
 struct Product<'a> {
-    slopes: &'a Slopes,
+    gradients: &'a SparseMatrix,
     right: &'a Panels<f32>,
     out: &'a mut Panels<f32>,
 }
@@ -38,17 +38,17 @@ impl WithSimd for Product<'_> {
 impl Product<'_> {
     #[inline(always)]
     fn run<S: Simd, const PANELS: usize, const PARTS: usize>(self, simd: S) {
-        let Self { slopes, right, out } = self;
-        let count = right.count();
-        for row in 0..slopes.rows() {
-            let slopes = slopes.row(row);
+        let Self { gradients, right, out } = self;
+        let count = right.panel_count();
+        for row in 0..gradients.rows() {
+            let gradients = gradients.row(row);
             let mut first = 0;
             while first < count {
                 let at = (first, row);
                 first += match count - first {
-                    n if n >= PANELS => strip::<S, PANELS, PARTS>(simd, slopes, right, at, out),
-                    n if n >= 2 => strip::<S, 2, PARTS>(simd, slopes, right, at, out),
-                    _ => strip::<S, 1, PARTS>(simd, slopes, right, at, out),
+                    n if n >= PANELS => strip::<S, PANELS, PARTS>(simd, gradients, right, at, out),
+                    n if n >= 2 => strip::<S, 2, PARTS>(simd, gradients, right, at, out),
+                    _ => strip::<S, 1, PARTS>(simd, gradients, right, at, out),
                 };
             }
         }
@@ -59,7 +59,7 @@ impl Product<'_> {
 #[inline(always)]
 fn strip<S: Simd, const PANELS: usize, const PARTS: usize>(
     simd: S,
-    slopes: &[(u32, f32)],
+    gradients: &[(u32, f32)],
     right: &Panels<f32>,
     (first, row): (usize, usize),
     out: &mut Panels<f32>,
@@ -72,13 +72,13 @@ fn strip<S: Simd, const PANELS: usize, const PARTS: usize>(
             sums[i] = *parts;
         }
     }
-    for number in 0..slopes.len() {
-        let (inner, slope) = slopes[number];
-        let slope = simd.splat_f32s(slope);
+    for number in 0..gradients.len() {
+        let (inner, gradient) = gradients[number];
+        let gradient = simd.splat_f32s(gradient);
         for i in 0..PANELS {
             let (right, _) = S::as_simd_f32s(&panels[i][inner as usize].0);
             for part in 0..PARTS {
-                sums[i][part] = simd.mul_add_e_f32s(slope, right[part], sums[i][part]);
+                sums[i][part] = simd.mul_add_e_f32s(gradient, right[part], sums[i][part]);
             }
         }
     }
@@ -105,17 +105,17 @@ pub(super) struct Lines {
 /// Multiplies each row of `gradients`, `[positions, filters]`, by `filters`, `[filters, inputs]`, and adds the product
 /// to the patch of `image` that starts at `first(position)`.
 pub(super) fn add_patches(
-    slopes: &Slopes,
+    gradients: &SparseMatrix,
     filters: &[f32],
     lines: Lines,
     first: impl Fn(usize) -> usize,
     image: &mut [f32],
 ) {
-    Arch::new().dispatch(Patches { slopes, filters, lines, first, image });
+    Arch::new().dispatch(Patches { gradients, filters, lines, first, image });
 }
 
 struct Patches<'a, F> {
-    slopes: &'a Slopes,
+    gradients: &'a SparseMatrix,
     filters: &'a [f32],
     lines: Lines,
     first: F,
@@ -127,10 +127,11 @@ impl<F: Fn(usize) -> usize> WithSimd for Patches<'_, F> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        let Self { slopes, filters, lines: Lines { length, count, stride }, first, image } = self;
-        for position in 0..slopes.rows() {
-            let (slopes, start) = (slopes.row(position), first(position));
-            if slopes.is_empty() {
+        let Self { gradients, filters, lines: Lines { length, count, stride }, first, image } =
+            self;
+        for position in 0..gradients.rows() {
+            let (gradients, start) = (gradients.row(position), first(position));
+            if gradients.is_empty() {
                 continue;
             }
             for line in 0..count {
@@ -141,10 +142,10 @@ impl<F: Fn(usize) -> usize> WithSimd for Patches<'_, F> {
                     let image = &mut image[done..];
                     let filters = (filters.0, filters.1, filters.2 + done);
                     done += match image.len() / S::F32_LANES {
-                        10.. => stretch::<S, 10>(simd, slopes, filters, image),
-                        4.. => stretch::<S, 4>(simd, slopes, filters, image),
-                        1.. => stretch::<S, 1>(simd, slopes, filters, image),
-                        _ => rest(slopes, filters, image),
+                        10.. => add_simd_run::<S, 10>(simd, gradients, filters, image),
+                        4.. => add_simd_run::<S, 4>(simd, gradients, filters, image),
+                        1.. => add_simd_run::<S, 1>(simd, gradients, filters, image),
+                        _ => add_remainder(gradients, filters, image),
                     };
                 }
             }
@@ -155,9 +156,9 @@ impl<F: Fn(usize) -> usize> WithSimd for Patches<'_, F> {
 /// Accumulates the next `COUNT` registers of a line and returns the number of values covered. The tuple holds the
 /// weights, the filter length, and the line's offset within a filter.
 #[inline(always)]
-fn stretch<S: Simd, const COUNT: usize>(
+fn add_simd_run<S: Simd, const COUNT: usize>(
     simd: S,
-    slopes: &[(u32, f32)],
+    gradients: &[(u32, f32)],
     (filters, inputs, first): (&[f32], usize, usize),
     image: &mut [f32],
 ) -> usize {
@@ -166,13 +167,13 @@ fn stretch<S: Simd, const COUNT: usize>(
         return length;
     };
     let mut sums = *image;
-    for number in 0..slopes.len() {
-        let (filter, slope) = slopes[number];
+    for number in 0..gradients.len() {
+        let (filter, gradient) = gradients[number];
         let filter = &filters[filter as usize * inputs + first..][..length];
         let Some(filter) = S::as_simd_f32s(filter).0.first_chunk::<COUNT>() else { break };
-        let slope = simd.splat_f32s(slope);
+        let gradient = simd.splat_f32s(gradient);
         for i in 0..COUNT {
-            sums[i] = simd.mul_add_e_f32s(slope, filter[i], sums[i]);
+            sums[i] = simd.mul_add_e_f32s(gradient, filter[i], sums[i]);
         }
     }
     *image = sums;
@@ -181,16 +182,16 @@ fn stretch<S: Simd, const COUNT: usize>(
 
 /// Accumulates the rest of a line with scalar arithmetic.
 #[inline(always)]
-fn rest(
-    slopes: &[(u32, f32)],
+fn add_remainder(
+    gradients: &[(u32, f32)],
     (filters, inputs, first): (&[f32], usize, usize),
     image: &mut [f32],
 ) -> usize {
-    for number in 0..slopes.len() {
-        let (filter, slope) = slopes[number];
+    for number in 0..gradients.len() {
+        let (filter, gradient) = gradients[number];
         let filter = &filters[filter as usize * inputs + first..][..image.len()];
         for i in 0..image.len() {
-            image[i] += slope * filter[i];
+            image[i] += gradient * filter[i];
         }
     }
     image.len()

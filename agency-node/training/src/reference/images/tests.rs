@@ -24,7 +24,7 @@ fn conforms() {
         let ModelSpec::Cnn(model) = model else { panic!("images") };
         image_trainer(model, inputs, outputs, NonZeroUsize::MIN).unwrap()
     };
-    conformance::suite_over(&make, &models);
+    conformance::suite_for_models(&make, &models);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The weights of a convolution or of the head, laid out for the forward and the backward pass.
 
-use super::shape::Map;
+use super::shape::LinearMap;
 use crate::reference::panels::Panels;
 
 /// The weights of a convolution or of the head.
@@ -15,7 +15,7 @@ pub(in crate::reference) struct Weights {
 
 impl Weights {
     /// Reads a layer's weights from the flat parameter vector.
-    pub(super) fn of(map: &Map, parameters: &[f32]) -> Self {
+    pub(super) fn from_parameters(map: &LinearMap, parameters: &[f32]) -> Self {
         let mut filters = Vec::new();
         let values = map.read(parameters, &mut filters);
         let mut bias = Panels::new(1, map.outputs);
@@ -37,7 +37,7 @@ impl Weights {
     }
 
     /// Writes the weights back into the flat vector.
-    pub(super) fn write(&self, map: &Map, parameters: &mut [f32]) {
+    pub(super) fn write(&self, map: &LinearMap, parameters: &mut [f32]) {
         let mut bias = vec![0.0; map.outputs];
         self.bias.read_row(0, &mut bias);
         map.write(&self.filters, &bias, parameters);

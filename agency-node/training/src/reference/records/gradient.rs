@@ -38,7 +38,7 @@ impl Gradient<f32> {
     }
 
     /// Marks the gradient as not finite, so that it is left out of every sum.
-    pub(in crate::reference) fn spoil(&mut self) {
+    pub(in crate::reference) fn mark_non_finite(&mut self) {
         self.values_mut().take(1).for_each(|row| row.fill(f32::NAN));
     }
 }
@@ -54,7 +54,7 @@ impl Gradient<f64> {
     }
 
     /// Adds another sum.
-    pub(super) fn join(&mut self, other: &Self) {
+    pub(super) fn merge(&mut self, other: &Self) {
         for (sum, values) in self.values_mut().zip(other.values()) {
             sum.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
         }

@@ -23,7 +23,7 @@ pub(super) trait Network: Send + Sync {
     const NAME: &'static str;
 
     /// Minimum number of records per prediction thread.
-    const FEWEST_FOR_THREAD: usize = MICROBATCH;
+    const MIN_RECORDS_PER_THREAD: usize = MICROBATCH;
 
     /// Parameters, laid out for the passes.
     type Weights: Send + Sync;
@@ -97,7 +97,7 @@ struct Worker<P> {
     unit: Gradient<f32>,
     sum: Gradient<f64>,
     non_finite: usize,
-    within: usize,
+    unclipped: usize,
 }
 
 impl<N: Network> RecordTrainer<N> {
@@ -107,14 +107,14 @@ impl<N: Network> RecordTrainer<N> {
         Self { network, sizes, threads, workers: Vec::new() }
     }
 
-    fn grow(&mut self, count: usize) {
+    fn ensure_workers(&mut self, count: usize) {
         let (network, matrices) = (&self.network, self.network.matrices());
         let new = || Worker {
             pass: network.pass(),
             unit: Gradient::new(&matrices),
             sum: Gradient::new(&matrices),
             non_finite: 0,
-            within: 0,
+            unclipped: 0,
         };
         let missing = count.saturating_sub(self.workers.len());
         self.workers.extend((0..missing).map(|_| new()));
@@ -133,19 +133,19 @@ impl<N: Network> RecordTrainer<N> {
             return Ok(out);
         }
         let threads = self.threads.get().min(parts.len());
-        self.grow(threads);
+        self.ensure_workers(threads);
         let Self { network, workers, .. } = self;
         let weights = network.weights(parameters);
         let mut total = Gradient::new(&network.matrices());
         for parts in parts.chunks(threads) {
             let pieces = workers.iter_mut().zip(parts);
             run_in_parallel(pieces, |(worker, part)| {
-                worker.add(network, &weights, part, weighting)
+                worker.sum_microbatch(network, &weights, part, weighting)
             });
             for worker in &mut workers[..parts.len()] {
-                total.join(&worker.sum);
+                total.merge(&worker.sum);
                 out.non_finite += worker.non_finite;
-                out.within += worker.within;
+                out.unclipped += worker.unclipped;
             }
         }
         network.flatten(&total, &mut out.sum);
@@ -155,16 +155,16 @@ impl<N: Network> RecordTrainer<N> {
 
 impl<P> Worker<P> {
     /// Replaces the worker's sum with that of a microbatch.
-    fn add<N: Network<Pass = P>>(
+    fn sum_microbatch<N: Network<Pass = P>>(
         &mut self,
         network: &N,
         weights: &N::Weights,
         batch: &Batch<'_>,
         weighting: Weighting,
     ) {
-        let Self { pass, unit, sum, non_finite, within } = self;
+        let Self { pass, unit, sum, non_finite, unclipped } = self;
         let Sizes { inputs, dimension, .. } = network.sizes();
-        (*non_finite, *within) = (0, 0);
+        (*non_finite, *unclipped) = (0, 0);
         sum.clear();
         for rows in batch.unit_ranges() {
             unit.clear();
@@ -178,7 +178,7 @@ impl<P> Worker<P> {
                 Some(weight) => sum.add(unit, weight),
                 None => *non_finite += 1,
             }
-            *within += usize::from(weight == Some(1.0));
+            *unclipped += usize::from(weight == Some(1.0));
         }
     }
 }
@@ -229,7 +229,7 @@ impl<N: Network> Trainer for RecordTrainer<N> {
         batches: &mut dyn Batches,
     ) -> Result<bool, TrainerError> {
         check_parameters(self.sizes.dimension, parameters)?;
-        self.grow(1);
+        self.ensure_workers(1);
         let Self { network, workers, sizes, .. } = self;
         let Some(Worker { pass, unit, .. }) = workers.first_mut() else { return Ok(false) };
         let mut weights = network.weights(parameters);
@@ -247,7 +247,7 @@ impl<N: Network> Trainer for RecordTrainer<N> {
             network.step(&mut weights, unit, -learning_rate / batch.len().max(1) as f32);
         }
         network.write(&weights, parameters);
-        match parameters.iter().fold(true, |fine, value| fine & value.is_finite()) {
+        match parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {
             true => Ok(true),
             false => Err(TrainerError::NonFinite),
         }
@@ -261,11 +261,12 @@ impl<N: Network> Trainer for RecordTrainer<N> {
         let Sizes { inputs, outputs, dimension } = self.sizes;
         check_call(dimension, inputs, parameters, features)?;
         let mut out = vec![0.0; features.len() * outputs];
-        let each = features.len().div_ceil(self.threads.get()).max(N::FEWEST_FOR_THREAD);
-        self.grow(features.len().div_ceil(each));
+        let per_thread = features.len().div_ceil(self.threads.get()).max(N::MIN_RECORDS_PER_THREAD);
+        self.ensure_workers(features.len().div_ceil(per_thread));
         let Self { network, workers, .. } = self;
         let weights = network.weights(parameters);
-        let pieces = features.values().chunks(each * inputs).zip(out.chunks_mut(each * outputs));
+        let pieces =
+            features.values().chunks(per_thread * inputs).zip(out.chunks_mut(per_thread * outputs));
         run_in_parallel(workers.iter_mut().zip(pieces), |(worker, (records, out))| {
             for (record, out) in records.chunks_exact(inputs).zip(out.chunks_exact_mut(outputs)) {
                 out.copy_from_slice(network.forward(&weights, &mut worker.pass, record));

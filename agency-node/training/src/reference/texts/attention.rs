@@ -1,9 +1,9 @@
 //! Scaled dot-product attention (Vaswani et al. 2017) over one text, head by head.
 
-use super::functions::{scale, softmax, softmax_slopes};
+use super::functions::{scale, softmax, softmax_backward};
 use crate::reference::outer::accumulate;
 use crate::reference::panels::{LANES, Panels};
-use crate::reference::product::{After, product};
+use crate::reference::product::{Epilogue, product};
 
 /// One head, with what its backward pass needs.
 #[derive(Default)]
@@ -11,11 +11,11 @@ pub(super) struct Head {
     /// Queries (divided by the square root of the head's width), keys and values, `[tokens, width]` each.
     parts: [Panels<f32>; 3],
     /// Attention weights, `[tokens, tokens]`.
-    shares: Panels<f32>,
+    weights: Panels<f32>,
     /// Buffers: the transpose of keys or values, the head's output, and gradients.
-    turned: Panels<f32>,
-    given: Panels<f32>,
-    slopes: Panels<f32>,
+    transposed: Panels<f32>,
+    output: Panels<f32>,
+    score_gradients: Panels<f32>,
 }
 
 impl Head {
@@ -25,22 +25,22 @@ impl Head {
         &mut self,
         number: usize,
         width: usize,
-        read: [&Panels<f32>; 3],
+        projections: [&Panels<f32>; 3],
         out: &mut Panels<f32>,
     ) {
         let (first, tokens) = (number * width, out.rows());
-        for (part, read) in self.parts.iter_mut().zip(read) {
-            take(read, first, width, part);
+        for (part, projections) in self.parts.iter_mut().zip(projections) {
+            extract_columns(projections, first, width, part);
         }
         let [queries, keys, values] = &mut self.parts;
         scale(queries, 1.0 / (width as f32).sqrt());
-        turn(keys, &mut self.turned);
-        self.shares.fit(tokens, tokens);
-        product(queries, &self.turned, None, After::Nothing, tokens, &mut self.shares);
-        softmax(&mut self.shares);
-        self.given.fit(tokens, width);
-        product(&self.shares, values, None, After::Nothing, tokens, &mut self.given);
-        put(&self.given, first, out);
+        transpose(keys, &mut self.transposed);
+        self.weights.resize(tokens, tokens);
+        product(queries, &self.transposed, None, Epilogue::Identity, tokens, &mut self.weights);
+        softmax(&mut self.weights);
+        self.output.resize(tokens, width);
+        product(&self.weights, values, None, Epilogue::Identity, tokens, &mut self.output);
+        insert_columns(&self.output, first, out);
     }
 
     /// Backpropagates this head's columns of `gradient` to its columns of the query, key and value gradients.
@@ -53,29 +53,36 @@ impl Head {
     ) {
         let (first, tokens) = (number * width, gradient.rows());
         let [queries, keys, values] = &self.parts;
-        take(gradient, first, width, &mut self.given);
-        let [by_queries, by_keys, by_values] = out;
-        let sum = |shares: &Panels<f32>, with: &Panels<f32>, out: &mut Panels<f32>| {
+        extract_columns(gradient, first, width, &mut self.output);
+        let [query_gradients, key_gradients, value_gradients] = out;
+        let sum = |weights: &Panels<f32>, with: &Panels<f32>, out: &mut Panels<f32>| {
             let mut all = Panels::new(tokens, width);
-            accumulate(shares, with, tokens, &mut all);
-            put(&all, first, out);
+            accumulate(weights, with, tokens, &mut all);
+            insert_columns(&all, first, out);
         };
-        sum(&self.shares, &self.given, by_values);
-        turn(values, &mut self.turned);
-        self.slopes.fit(tokens, tokens);
-        product(&self.given, &self.turned, None, After::Nothing, tokens, &mut self.slopes);
-        softmax_slopes(&self.shares, &mut self.slopes);
-        sum(&self.slopes, queries, by_keys);
-        product(&self.slopes, keys, None, After::Nothing, tokens, &mut self.given);
-        scale(&mut self.given, 1.0 / (width as f32).sqrt());
-        put(&self.given, first, by_queries);
+        sum(&self.weights, &self.output, value_gradients);
+        transpose(values, &mut self.transposed);
+        self.score_gradients.resize(tokens, tokens);
+        product(
+            &self.output,
+            &self.transposed,
+            None,
+            Epilogue::Identity,
+            tokens,
+            &mut self.score_gradients,
+        );
+        softmax_backward(&self.weights, &mut self.score_gradients);
+        sum(&self.score_gradients, queries, key_gradients);
+        product(&self.score_gradients, keys, None, Epilogue::Identity, tokens, &mut self.output);
+        scale(&mut self.output, 1.0 / (width as f32).sqrt());
+        insert_columns(&self.output, first, query_gradients);
     }
 }
 
 /// Copies `width` columns of `from`, starting at `first`.
-fn take(from: &Panels<f32>, first: usize, width: usize, to: &mut Panels<f32>) {
-    to.fit(from.rows(), width);
-    for panel in 0..to.count() {
+fn extract_columns(from: &Panels<f32>, first: usize, width: usize, to: &mut Panels<f32>) {
+    to.resize(from.rows(), width);
+    for panel in 0..to.panel_count() {
         let (start, count) = (first + panel * LANES, LANES.min(width - panel * LANES));
         for row in 0..from.rows() {
             let out = to.lanes_mut(panel, row);
@@ -91,8 +98,8 @@ fn take(from: &Panels<f32>, first: usize, width: usize, to: &mut Panels<f32>) {
 }
 
 /// Copies all columns into those of `to`, starting at `first`.
-fn put(from: &Panels<f32>, first: usize, to: &mut Panels<f32>) {
-    for panel in 0..from.count() {
+fn insert_columns(from: &Panels<f32>, first: usize, to: &mut Panels<f32>) {
+    for panel in 0..from.panel_count() {
         let (start, count) = (first + panel * LANES, LANES.min(from.width() - panel * LANES));
         for row in 0..from.rows() {
             let values = from.lanes(panel, row);
@@ -108,9 +115,9 @@ fn put(from: &Panels<f32>, first: usize, to: &mut Panels<f32>) {
 }
 
 /// Replaces `to` by the transpose.
-fn turn(from: &Panels<f32>, to: &mut Panels<f32>) {
-    to.fit(from.width(), from.rows());
-    for panel in 0..from.count() {
+fn transpose(from: &Panels<f32>, to: &mut Panels<f32>) {
+    to.resize(from.width(), from.rows());
+    for panel in 0..from.panel_count() {
         let count = LANES.min(from.width() - panel * LANES);
         for row in 0..from.rows() {
             let values = from.lanes(panel, row);
@@ -131,14 +138,14 @@ mod tests {
         for width in [1, 4, 15, 16, 17, 20, 26, 32, 40] {
             let all = 3 * width;
             let values: Vec<f32> = (1..=TOKENS * all).map(|v| v as f32).collect();
-            let (mut read, mut back) = (Panels::new(TOKENS, all), Panels::new(TOKENS, all));
-            read.fill(&values);
+            let (mut projections, mut back) = (Panels::new(TOKENS, all), Panels::new(TOKENS, all));
+            projections.fill(&values);
             let (mut head, mut turned) = (Panels::default(), Panels::default());
             let (mut row, mut whole) = (vec![0.0; width], vec![0.0; all]);
             for number in 0..3 {
-                take(&read, number * width, width, &mut head);
-                turn(&head, &mut turned);
-                put(&head, number * width, &mut back);
+                extract_columns(&projections, number * width, width, &mut head);
+                transpose(&head, &mut turned);
+                insert_columns(&head, number * width, &mut back);
                 for (token, wanted) in values.chunks(all).enumerate() {
                     head.read_row(token, &mut row);
                     assert_eq!(row, wanted[number * width..][..width], "{width}");

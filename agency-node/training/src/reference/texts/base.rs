@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tributary_job::family::{Encoder, LoraTarget};
 
-use super::functions::{Norm, Normed};
+use super::functions::{Norm, NormState};
 use crate::cache::RecordCache;
 use crate::checkpoint;
 use crate::reference::panels::{LANES, Panels};
@@ -108,7 +108,7 @@ impl Base {
         for block in 0..model.layers {
             let name = format!("encoder.layer.{block}.");
             for map in MAPS {
-                let (map, inputs, outputs) = map.map(width, hidden);
+                let (map, inputs, outputs) = map.linear_layer(width, hidden);
                 wanted.push((format!("{name}{map}.weight"), vec![outputs, inputs]));
                 wanted.push((format!("{name}{map}.bias"), vec![outputs]));
             }
@@ -133,25 +133,25 @@ impl Base {
     }
 
     /// The input of the first block, `[tokens, width]`.
-    pub(super) fn enter(&self, tokens: &[u32], out: &mut Panels<f32>) {
+    pub(super) fn embed(&self, tokens: &[u32], out: &mut Panels<f32>) {
         let (width, [words, positions, kind]) = (self.width, &self.tables);
-        out.fit(tokens.len(), width);
+        out.resize(tokens.len(), width);
         // Write the padding lanes too: a previous text may have left NaN there, and the sums read them.
-        let mut row = vec![0.0; out.count() * LANES];
+        let mut row = vec![0.0; out.panel_count() * LANES];
         for (position, token) in tokens.iter().enumerate() {
             let word = &words[*token as usize * width..][..width];
             let place = &positions[position * width..][..width];
             for (at, value) in row[..width].iter_mut().enumerate() {
                 *value = word[at] + place[at] + kind[at];
             }
-            out.write_whole_row(position, &row);
+            out.write_padded_row(position, &row);
         }
-        self.norm.forward(out, &mut Normed::default());
+        self.norm.forward(out, &mut NormState::default());
     }
 
     /// Returns the output of the first `blocks` blocks for a text, from the cache or from `compute`. With `writes` it
     /// is cached if there is room.
-    pub(super) fn kept(
+    pub(super) fn cached_output(
         &self,
         (blocks, tokens): (usize, &[u32]),
         writes: bool,

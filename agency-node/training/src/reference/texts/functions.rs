@@ -8,51 +8,54 @@ use pulp::{Arch, Simd, WithSimd};
 use crate::reference::panels::{LANES, Panels};
 
 /// A SIMD kernel with its arguments.
-enum Loop<'a> {
+enum Kernel<'a> {
     Gelu(&'a mut Panels<f32>, &'a mut Panels<f32>),
     Softmax(&'a mut Panels<f32>),
-    SoftmaxSlopes(&'a Panels<f32>, &'a mut Panels<f32>),
+    SoftmaxBackward(&'a Panels<f32>, &'a mut Panels<f32>),
     Multiply(&'a mut Panels<f32>, &'a Panels<f32>),
     Scale(&'a mut Panels<f32>, f32),
-    Normalise(&'a Norm, &'a mut Panels<f32>, &'a mut Normed),
-    NormSlopes(&'a Norm, &'a Normed, &'a mut Panels<f32>),
+    Normalise(&'a Norm, &'a mut Panels<f32>, &'a mut NormState),
+    NormBackward(&'a Norm, &'a NormState, &'a mut Panels<f32>),
 }
 
-impl WithSimd for Loop<'_> {
+impl WithSimd for Kernel<'_> {
     type Output = ();
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
         match self {
-            Self::Gelu(values, slopes) => gelu_rows(simd, values, slopes),
+            Self::Gelu(values, derivatives) => gelu_rows(simd, values, derivatives),
             Self::Softmax(values) => softmax_rows(simd, values),
-            Self::SoftmaxSlopes(shares, gradient) => softmax_slope_rows(simd, shares, gradient),
+            Self::SoftmaxBackward(probabilities, gradient) => {
+                softmax_backward_rows(simd, probabilities, gradient)
+            }
             Self::Multiply(values, by) => multiply_rows(simd, values, by),
             Self::Scale(values, factor) => scale_rows(simd, values, factor),
-            Self::Normalise(norm, values, kept) => norm.rows(simd, values, kept),
-            Self::NormSlopes(norm, kept, gradient) => norm.slope_rows(simd, kept, gradient),
+            Self::Normalise(norm, values, state) => norm.forward_rows(simd, values, state),
+            Self::NormBackward(norm, state, gradient) => norm.backward_rows(simd, state, gradient),
         }
     }
 }
 
-/// Replaces each number by its GELU, `x P(X <= x)` for a standard normal X, and writes the derivative into `slopes`.
-pub(super) fn gelu(values: &mut Panels<f32>, slopes: &mut Panels<f32>) {
-    Arch::new().dispatch(Loop::Gelu(values, slopes));
+/// Replaces each number by its GELU, `x P(X <= x)` for a standard normal X, and writes the derivative into
+/// `derivatives`.
+pub(super) fn gelu(values: &mut Panels<f32>, derivatives: &mut Panels<f32>) {
+    Arch::new().dispatch(Kernel::Gelu(values, derivatives));
 }
 
 /// Replaces each row by its softmax.
 pub(super) fn softmax(values: &mut Panels<f32>) {
-    Arch::new().dispatch(Loop::Softmax(values));
+    Arch::new().dispatch(Kernel::Softmax(values));
 }
 
 /// Backpropagates through a softmax with output s: replaces each gradient row g with `s (g - g . s)`.
-pub(super) fn softmax_slopes(shares: &Panels<f32>, gradient: &mut Panels<f32>) {
-    Arch::new().dispatch(Loop::SoftmaxSlopes(shares, gradient));
+pub(super) fn softmax_backward(probabilities: &Panels<f32>, gradient: &mut Panels<f32>) {
+    Arch::new().dispatch(Kernel::SoftmaxBackward(probabilities, gradient));
 }
 
 /// Multiplies element by element, in place.
 pub(super) fn multiply(values: &mut Panels<f32>, by: &Panels<f32>) {
-    Arch::new().dispatch(Loop::Multiply(values, by));
+    Arch::new().dispatch(Kernel::Multiply(values, by));
 }
 
 /// `exp(x)` with a relative error below 3e-7 for x from -87 to 88; x is clamped to these bounds. NaN stays NaN.
@@ -83,12 +86,12 @@ fn exp<S: Simd>(simd: S, x: S::f32s) -> S::f32s {
 
 /// The error function by Abramowitz and Stegun, 7.1.26, with an error below 1.5e-7.
 #[inline(always)]
-fn gelu_rows<S: Simd>(simd: S, values: &mut Panels<f32>, slopes: &mut Panels<f32>) {
+fn gelu_rows<S: Simd>(simd: S, values: &mut Panels<f32>, derivatives: &mut Panels<f32>) {
     let number = |value| simd.splat_f32s(value);
-    for panel in 0..values.count() {
+    for panel in 0..values.panel_count() {
         for row in 0..values.rows() {
             let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
-            let (slopes, _) = S::as_mut_simd_f32s(slopes.lanes_mut(panel, row));
+            let (derivatives, _) = S::as_mut_simd_f32s(derivatives.lanes_mut(panel, row));
             for part in 0..numbers.len() {
                 let x = numbers[part];
                 let size = simd.mul_f32s(simd.abs_f32s(x), number(std::f32::consts::FRAC_1_SQRT_2));
@@ -101,11 +104,11 @@ fn gelu_rows<S: Simd>(simd: S, values: &mut Panels<f32>, slopes: &mut Panels<f32
                 let bell = exp(simd, simd.mul_f32s(simd.neg_f32s(size), size));
                 let tail = simd.mul_f32s(simd.mul_f32s(sum, bell), number(0.5));
                 let negative = simd.less_than_f32s(x, number(0.0));
-                let below = simd.select_f32s(negative, tail, simd.sub_f32s(number(1.0), tail));
-                numbers[part] = simd.mul_f32s(x, below);
+                let cdf = simd.select_f32s(negative, tail, simd.sub_f32s(number(1.0), tail));
+                numbers[part] = simd.mul_f32s(x, cdf);
                 // The normal density is `exp(-x^2 / 2) / sqrt(2 pi)`.
                 let density = simd.mul_f32s(bell, number(0.398_942_3));
-                slopes[part] = simd.mul_add_e_f32s(x, density, below);
+                derivatives[part] = simd.mul_add_e_f32s(x, density, cdf);
             }
         }
     }
@@ -113,23 +116,23 @@ fn gelu_rows<S: Simd>(simd: S, values: &mut Panels<f32>, slopes: &mut Panels<f32
 
 #[inline(always)]
 fn softmax_rows<S: Simd>(simd: S, values: &mut Panels<f32>) {
-    let (count, width) = (values.count(), values.width());
+    let (count, width) = (values.panel_count(), values.width());
     for row in 0..values.rows() {
         // Exclude the padding lanes of the last panel.
         let rest = &mut values.lanes_mut(count - 1, row)[width - (count - 1) * LANES..];
         rest.fill(f32::NEG_INFINITY);
-        let mut most = [f32::NEG_INFINITY; LANES];
+        let mut maxima = [f32::NEG_INFINITY; LANES];
         for panel in 0..count {
             let (numbers, _) = S::as_simd_f32s(values.lanes(panel, row));
-            let (most, _) = S::as_mut_simd_f32s(&mut most);
-            for part in 0..most.len() {
-                let more = simd.less_than_f32s(most[part], numbers[part]);
-                most[part] = simd.select_f32s(more, numbers[part], most[part]);
+            let (maxima, _) = S::as_mut_simd_f32s(&mut maxima);
+            for part in 0..maxima.len() {
+                let more = simd.less_than_f32s(maxima[part], numbers[part]);
+                maxima[part] = simd.select_f32s(more, numbers[part], maxima[part]);
             }
         }
         let mut largest = f32::NEG_INFINITY;
         for lane in 0..LANES {
-            largest = if most[lane] > largest { most[lane] } else { largest };
+            largest = if maxima[lane] > largest { maxima[lane] } else { largest };
         }
         let (largest, mut sums) = (simd.splat_f32s(largest), [0.0; LANES]);
         for panel in 0..count {
@@ -141,7 +144,7 @@ fn softmax_rows<S: Simd>(simd: S, values: &mut Panels<f32>) {
             }
         }
         values.lanes_mut(count - 1, row)[width - (count - 1) * LANES..].fill(0.0);
-        let factor = simd.splat_f32s(1.0 / total(&sums));
+        let factor = simd.splat_f32s(1.0 / sum_lanes(&sums));
         for panel in 0..count {
             let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
             for part in 0..numbers.len() {
@@ -152,23 +155,29 @@ fn softmax_rows<S: Simd>(simd: S, values: &mut Panels<f32>) {
 }
 
 #[inline(always)]
-fn softmax_slope_rows<S: Simd>(simd: S, shares: &Panels<f32>, gradient: &mut Panels<f32>) {
-    for row in 0..shares.rows() {
+fn softmax_backward_rows<S: Simd>(
+    simd: S,
+    probabilities: &Panels<f32>,
+    gradient: &mut Panels<f32>,
+) {
+    for row in 0..probabilities.rows() {
         let mut sums = [0.0; LANES];
-        for panel in 0..shares.count() {
-            let (shares, _) = S::as_simd_f32s(shares.lanes(panel, row));
-            let (slopes, _) = S::as_simd_f32s(gradient.lanes(panel, row));
+        for panel in 0..probabilities.panel_count() {
+            let (probabilities, _) = S::as_simd_f32s(probabilities.lanes(panel, row));
+            let (derivatives, _) = S::as_simd_f32s(gradient.lanes(panel, row));
             let (sums, _) = S::as_mut_simd_f32s(&mut sums);
             for part in 0..sums.len() {
-                sums[part] = simd.mul_add_e_f32s(shares[part], slopes[part], sums[part]);
+                sums[part] =
+                    simd.mul_add_e_f32s(probabilities[part], derivatives[part], sums[part]);
             }
         }
-        let mean = simd.splat_f32s(total(&sums));
-        for panel in 0..shares.count() {
-            let (shares, _) = S::as_simd_f32s(shares.lanes(panel, row));
-            let (slopes, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
-            for part in 0..slopes.len() {
-                slopes[part] = simd.mul_f32s(shares[part], simd.sub_f32s(slopes[part], mean));
+        let mean = simd.splat_f32s(sum_lanes(&sums));
+        for panel in 0..probabilities.panel_count() {
+            let (probabilities, _) = S::as_simd_f32s(probabilities.lanes(panel, row));
+            let (derivatives, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
+            for part in 0..derivatives.len() {
+                derivatives[part] =
+                    simd.mul_f32s(probabilities[part], simd.sub_f32s(derivatives[part], mean));
             }
         }
     }
@@ -176,13 +185,13 @@ fn softmax_slope_rows<S: Simd>(simd: S, shares: &Panels<f32>, gradient: &mut Pan
 
 /// Multiplies all numbers by a factor.
 pub(super) fn scale(values: &mut Panels<f32>, factor: f32) {
-    Arch::new().dispatch(Loop::Scale(values, factor));
+    Arch::new().dispatch(Kernel::Scale(values, factor));
 }
 
 #[inline(always)]
 fn scale_rows<S: Simd>(simd: S, values: &mut Panels<f32>, factor: f32) {
     let factor = simd.splat_f32s(factor);
-    for panel in 0..values.count() {
+    for panel in 0..values.panel_count() {
         for row in 0..values.rows() {
             let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
             for part in 0..numbers.len() {
@@ -194,7 +203,7 @@ fn scale_rows<S: Simd>(simd: S, values: &mut Panels<f32>, factor: f32) {
 
 #[inline(always)]
 fn multiply_rows<S: Simd>(simd: S, values: &mut Panels<f32>, by: &Panels<f32>) {
-    for panel in 0..values.count() {
+    for panel in 0..values.panel_count() {
         for row in 0..values.rows() {
             let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
             let (by, _) = S::as_simd_f32s(by.lanes(panel, row));
@@ -217,7 +226,7 @@ pub(super) struct Norm {
 
 /// State saved for the backward pass: the normalised rows, and the inverse standard deviation of each.
 #[derive(Default)]
-pub(super) struct Normed {
+pub(super) struct NormState {
     scaled: Panels<f32>,
     inverse: Vec<f32>,
 }
@@ -233,20 +242,20 @@ impl Norm {
         Self { weight: of(weight), bias: of(bias), present, epsilon }
     }
 
-    pub(super) fn forward(&self, values: &mut Panels<f32>, kept: &mut Normed) {
-        Arch::new().dispatch(Loop::Normalise(self, values, kept));
+    pub(super) fn forward(&self, values: &mut Panels<f32>, state: &mut NormState) {
+        Arch::new().dispatch(Kernel::Normalise(self, values, state));
     }
 
     /// Replaces the output gradient with the input gradient.
-    pub(super) fn backward(&self, kept: &Normed, gradient: &mut Panels<f32>) {
-        Arch::new().dispatch(Loop::NormSlopes(self, kept, gradient));
+    pub(super) fn backward(&self, state: &NormState, gradient: &mut Panels<f32>) {
+        Arch::new().dispatch(Kernel::NormBackward(self, state, gradient));
     }
 
     #[inline(always)]
-    fn rows<S: Simd>(&self, simd: S, values: &mut Panels<f32>, kept: &mut Normed) {
-        let (rows, count, width) = (values.rows(), values.count(), values.width() as f32);
-        kept.scaled.fit(rows, values.width());
-        kept.inverse.clear();
+    fn forward_rows<S: Simd>(&self, simd: S, values: &mut Panels<f32>, state: &mut NormState) {
+        let (rows, count, width) = (values.rows(), values.panel_count(), values.width() as f32);
+        state.scaled.resize(rows, values.width());
+        state.inverse.clear();
         for row in 0..rows {
             let mut sums = [0.0; LANES];
             for panel in 0..count {
@@ -256,7 +265,7 @@ impl Norm {
                     sums[part] = simd.add_f32s(sums[part], numbers[part]);
                 }
             }
-            let (mean, mut squares) = (simd.splat_f32s(total(&sums) / width), [0.0; LANES]);
+            let (mean, mut squares) = (simd.splat_f32s(sum_lanes(&sums) / width), [0.0; LANES]);
             for panel in 0..count {
                 let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
                 let (present, _) = S::as_simd_f32s(self.present.lanes(panel, 0));
@@ -267,12 +276,12 @@ impl Norm {
                     numbers[part] = centred;
                 }
             }
-            let inverse = 1.0 / (total(&squares) / width + self.epsilon).sqrt();
-            kept.inverse.push(inverse);
+            let inverse = 1.0 / (sum_lanes(&squares) / width + self.epsilon).sqrt();
+            state.inverse.push(inverse);
             let inverse = simd.splat_f32s(inverse);
             for panel in 0..count {
                 let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
-                let (scaled, _) = S::as_mut_simd_f32s(kept.scaled.lanes_mut(panel, row));
+                let (scaled, _) = S::as_mut_simd_f32s(state.scaled.lanes_mut(panel, row));
                 let (weight, _) = S::as_simd_f32s(self.weight.lanes(panel, 0));
                 let (bias, _) = S::as_simd_f32s(self.bias.lanes(panel, 0));
                 for part in 0..numbers.len() {
@@ -284,34 +293,34 @@ impl Norm {
     }
 
     #[inline(always)]
-    fn slope_rows<S: Simd>(&self, simd: S, kept: &Normed, gradient: &mut Panels<f32>) {
-        let (count, width) = (gradient.count(), gradient.width() as f32);
+    fn backward_rows<S: Simd>(&self, simd: S, state: &NormState, gradient: &mut Panels<f32>) {
+        let (count, width) = (gradient.panel_count(), gradient.width() as f32);
         for row in 0..gradient.rows() {
             let (mut sums, mut products) = ([0.0; LANES], [0.0; LANES]);
             for panel in 0..count {
-                let (slopes, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
-                let (scaled, _) = S::as_simd_f32s(kept.scaled.lanes(panel, row));
+                let (derivatives, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
+                let (scaled, _) = S::as_simd_f32s(state.scaled.lanes(panel, row));
                 let (weight, _) = S::as_simd_f32s(self.weight.lanes(panel, 0));
                 let (sums, _) = S::as_mut_simd_f32s(&mut sums);
                 let (products, _) = S::as_mut_simd_f32s(&mut products);
-                for part in 0..slopes.len() {
-                    slopes[part] = simd.mul_f32s(slopes[part], weight[part]);
-                    sums[part] = simd.add_f32s(sums[part], slopes[part]);
+                for part in 0..derivatives.len() {
+                    derivatives[part] = simd.mul_f32s(derivatives[part], weight[part]);
+                    sums[part] = simd.add_f32s(sums[part], derivatives[part]);
                     products[part] =
-                        simd.mul_add_e_f32s(slopes[part], scaled[part], products[part]);
+                        simd.mul_add_e_f32s(derivatives[part], scaled[part], products[part]);
                 }
             }
-            let mean = simd.splat_f32s(total(&sums) / width);
-            let product = simd.splat_f32s(-total(&products) / width);
-            let inverse = simd.splat_f32s(kept.inverse[row]);
+            let mean = simd.splat_f32s(sum_lanes(&sums) / width);
+            let product = simd.splat_f32s(-sum_lanes(&products) / width);
+            let inverse = simd.splat_f32s(state.inverse[row]);
             for panel in 0..count {
-                let (slopes, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
-                let (scaled, _) = S::as_simd_f32s(kept.scaled.lanes(panel, row));
+                let (derivatives, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
+                let (scaled, _) = S::as_simd_f32s(state.scaled.lanes(panel, row));
                 let (present, _) = S::as_simd_f32s(self.present.lanes(panel, 0));
-                for part in 0..slopes.len() {
-                    let slope = simd.sub_f32s(slopes[part], mean);
+                for part in 0..derivatives.len() {
+                    let slope = simd.sub_f32s(derivatives[part], mean);
                     let slope = simd.mul_add_e_f32s(scaled[part], product, slope);
-                    slopes[part] = simd.mul_f32s(simd.mul_f32s(slope, inverse), present[part]);
+                    derivatives[part] = simd.mul_f32s(simd.mul_f32s(slope, inverse), present[part]);
                 }
             }
         }
@@ -320,7 +329,7 @@ impl Norm {
 
 /// The sum of a register, always in the same order: halves are added until one number is left.
 #[inline(always)]
-fn total(lanes: &[f32; LANES]) -> f32 {
+fn sum_lanes(lanes: &[f32; LANES]) -> f32 {
     let mut lanes = *lanes;
     for half in [8, 4, 2, 1] {
         for lane in 0..half {
@@ -375,41 +384,41 @@ mod tests {
     #[test]
     fn slopes_are_those_of_the_functions() {
         let values: Vec<f32> = (0..37).map(|i| (i as f32 * 0.7).sin() * 4.0).collect();
-        let (mut found, mut slopes) = (row(&values), Panels::new(1, 37));
-        gelu(&mut found, &mut slopes);
+        let (mut found, mut derivatives) = (row(&values), Panels::new(1, 37));
+        gelu(&mut found, &mut derivatives);
         // P(X <= x) by Simpson's rule from -12 on.
-        let below = |x: f64| {
+        let cdf = |x: f64| {
             let step = (x + 12.0) / 2000.0;
             let bell = |i: usize| (-0.5 * (-12.0 + i as f64 * step).powi(2)).exp();
             let weigh = |i: usize| if i % 2 == 1 { 4.0 } else { 2.0 };
             let inner: f64 = (1..2000).map(|i| weigh(i) * bell(i)).sum();
             (bell(0) + inner + bell(2000)) * step / 3.0 / (2.0 * std::f64::consts::PI).sqrt()
         };
-        for ((x, found), slope) in values.iter().zip(read(&found)).zip(read(&slopes)) {
+        for ((x, found), slope) in values.iter().zip(read(&found)).zip(read(&derivatives)) {
             let x = f64::from(*x);
-            assert!((found - x * below(x)).abs() < 1e-6, "{x}: {found}");
-            let wanted = ((x + 1e-4) * below(x + 1e-4) - (x - 1e-4) * below(x - 1e-4)) / 2e-4;
+            assert!((found - x * cdf(x)).abs() < 1e-6, "{x}: {found}");
+            let wanted = ((x + 1e-4) * cdf(x + 1e-4) - (x - 1e-4) * cdf(x - 1e-4)) / 2e-4;
             assert!((slope - wanted).abs() < 1e-5, "{x}: {slope} {wanted}");
         }
         // By finite differences of a weighted sum of their values.
         let weights = row(&values.iter().map(|v| v.cos()).collect::<Vec<_>>());
         let norm = Norm::new(&[1.5; 37], &[0.25; 37], 1e-12);
-        type Function<'a> = &'a dyn Fn(&mut Panels<f32>) -> Normed;
+        type Function<'a> = &'a dyn Fn(&mut Panels<f32>) -> NormState;
         let soft: Function<'_> = &|values| {
             softmax(values);
-            Normed::default()
+            NormState::default()
         };
         let normal: Function<'_> = &|values| {
-            let mut kept = Normed::default();
-            norm.forward(values, &mut kept);
-            kept
+            let mut state = NormState::default();
+            norm.forward(values, &mut state);
+            state
         };
         for (number, function) in [soft, normal].into_iter().enumerate() {
             let (mut given, mut gradient) = (row(&values), weights.clone());
-            let kept = function(&mut given);
+            let state = function(&mut given);
             match number {
-                0 => softmax_slopes(&given, &mut gradient),
-                _ => norm.backward(&kept, &mut gradient),
+                0 => softmax_backward(&given, &mut gradient),
+                _ => norm.backward(&state, &mut gradient),
             }
             for (at, slope) in read(&gradient).into_iter().enumerate().step_by(5) {
                 let moved = |by: f32| {

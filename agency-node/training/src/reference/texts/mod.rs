@@ -16,7 +16,7 @@ use tributary_job::family::{Encoder, Family as _, LoraSpec};
 
 use super::outer::accumulate;
 use super::panels::Panels;
-use super::product::{After, product};
+use super::product::{Epilogue, product};
 use super::records::{Gradient, Network, RecordTrainer, Sizes};
 use crate::cache::CacheStatus;
 use crate::numerics::softmax;
@@ -56,19 +56,20 @@ pub fn text_trainer(
     }
     let path = assets.find("base model", hash).map_err(|e| refused(e.to_string()))?;
     let base = Base::load(hash, &path, model).map_err(refused)?;
-    let below = lora.blocks(model.layers).start as usize;
+    let frozen_blocks = lora.blocks(model.layers).start as usize;
     let dimension = model.layout(context, outputs).total();
     let sizes = Sizes { inputs: context, outputs, dimension };
-    let texts = Texts { base, lora: lora.clone(), below, sizes, writes_cache: true };
+    let texts =
+        TextClassifier { base, lora: lora.clone(), frozen_blocks, sizes, writes_cache: true };
     Ok(Box::new(RecordTrainer::new(texts, threads)))
 }
 
 /// A text classifier: a frozen encoder with adapters and a head.
-struct Texts {
+struct TextClassifier {
     base: Arc<Base>,
     lora: LoraSpec,
     /// Number of leading blocks without adapters.
-    below: usize,
+    frozen_blocks: usize,
     sizes: Sizes,
     /// Whether texts that miss the base's cache are added to it.
     writes_cache: bool,
@@ -83,36 +84,37 @@ struct Pass {
     /// The mean over its tokens, the logits, and gradients with respect to the mean and the last block's output.
     mean: Panels<f32>,
     logits: Panels<f32>,
-    by_mean: Panels<f32>,
-    by_given: Panels<f32>,
-    answer: Vec<f32>,
+    mean_gradient: Panels<f32>,
+    output_gradient: Panels<f32>,
+    output: Vec<f32>,
 }
 
-impl Texts {
+impl TextClassifier {
     /// Computes the input of the first block with adapters. If only the head is trained, this is the mean-pooled row.
-    fn enter(&self, tokens: &[u32], out: &mut Panels<f32>) {
-        if self.below == 0 {
-            return self.base.enter(tokens, out);
+    fn run_frozen_blocks(&self, tokens: &[u32], out: &mut Panels<f32>) {
+        if self.frozen_blocks == 0 {
+            return self.base.embed(tokens, out);
         }
-        let kept = self.base.kept((self.below, tokens), self.writes_cache, || {
-            let mut pass = BlockPass::default();
-            self.base.enter(tokens, &mut pass.read);
-            for block in &self.base.blocks[..self.below] {
-                pass.forward(block, self.base.heads, &[const { None }; 6]);
-                std::mem::swap(&mut pass.read, &mut pass.given);
-            }
-            if self.below < self.base.blocks.len() {
-                return pass.read;
-            }
-            let mut mean = Panels::new(1, self.base.width);
-            add_mean(&pass.read, &mut mean);
-            mean
-        });
-        out.copy_from(&kept);
+        let cached =
+            self.base.cached_output((self.frozen_blocks, tokens), self.writes_cache, || {
+                let mut pass = BlockPass::default();
+                self.base.embed(tokens, &mut pass.input);
+                for block in &self.base.blocks[..self.frozen_blocks] {
+                    pass.forward(block, self.base.heads, &[const { None }; 6]);
+                    std::mem::swap(&mut pass.input, &mut pass.output);
+                }
+                if self.frozen_blocks < self.base.blocks.len() {
+                    return pass.input;
+                }
+                let mut mean = Panels::new(1, self.base.width);
+                add_mean(&pass.input, &mut mean);
+                mean
+            });
+        out.copy_from(&cached);
     }
 
     /// Copies a gradient into the order of the flat parameter vector.
-    fn order<T: Copy + Default>(&self, gradient: &Gradient<T>, out: &mut [T]) {
+    fn flatten_gradient<T: Copy + Default>(&self, gradient: &Gradient<T>, out: &mut [T]) {
         let mut rest = out;
         // B is stored as its transpose; A and the head are not.
         let head = gradient.0.len().saturating_sub(2);
@@ -130,10 +132,10 @@ impl Texts {
     }
 }
 
-impl Network for Texts {
+impl Network for TextClassifier {
     const NAME: &'static str = NAME;
 
-    const FEWEST_FOR_THREAD: usize = 4;
+    const MIN_RECORDS_PER_THREAD: usize = 4;
 
     type Weights = Weights;
 
@@ -144,7 +146,7 @@ impl Network for Texts {
     }
 
     fn cache_status(&self) -> Option<CacheStatus> {
-        (self.below > 0).then(|| self.base.cache.status())
+        (self.frozen_blocks > 0).then(|| self.base.cache.status())
     }
 
     fn allow_cache_writes(&mut self, allowed: bool) {
@@ -156,16 +158,17 @@ impl Network for Texts {
         let (width, rank) = (self.base.width, self.lora.rank as usize);
         let hidden = self.base.blocks.first().map_or(0, |block| block.maps[4].forward.width());
         let maps = self.lora.targets.iter().flat_map(|target| {
-            let (_, inputs, outputs) = target.map(width, hidden);
+            let (_, inputs, outputs) = target.linear_layer(width, hidden);
             [[rank, inputs], [rank, outputs]]
         });
         let one: Vec<_> = maps.collect();
-        let blocks = self.base.blocks[self.below..].iter().flat_map(|_| one.clone());
+        let blocks = self.base.blocks[self.frozen_blocks..].iter().flat_map(|_| one.clone());
         blocks.chain([[self.sizes.outputs, width], [1, self.sizes.outputs]]).collect()
     }
 
     fn weights(&self, parameters: &[f32]) -> Weights {
-        let mut weights = Weights::new(&self.base, &self.lora, self.below, self.sizes.outputs);
+        let mut weights =
+            Weights::new(&self.base, &self.lora, self.frozen_blocks, self.sizes.outputs);
         weights.flat = parameters.to_vec();
         weights.refresh();
         weights
@@ -176,45 +179,48 @@ impl Network for Texts {
         Pass {
             tokens: Vec::new(),
             is_text: false,
-            blocks: self.base.blocks[self.below..].iter().map(|_| BlockPass::default()).collect(),
+            blocks: self.base.blocks[self.frozen_blocks..]
+                .iter()
+                .map(|_| BlockPass::default())
+                .collect(),
             mean: Panels::new(1, width),
             logits: Panels::new(1, outputs),
-            by_mean: Panels::new(1, width),
-            by_given: Panels::default(),
-            answer: vec![0.0; outputs],
+            mean_gradient: Panels::new(1, width),
+            output_gradient: Panels::default(),
+            output: vec![0.0; outputs],
         }
     }
 
     fn forward<'a>(&self, weights: &Weights, pass: &'a mut Pass, text: &[f32]) -> &'a [f32] {
-        pass.read(text, self.base.tokens);
+        pass.read_tokens(text, self.base.tokens);
         pass.mean.clear_row(0);
         if pass.is_text {
-            let mut read = std::mem::take(&mut pass.by_given);
-            self.enter(&pass.tokens, &mut read);
-            let blocks = self.base.blocks[self.below..].iter().zip(&weights.blocks);
+            let mut activations = std::mem::take(&mut pass.output_gradient);
+            self.run_frozen_blocks(&pass.tokens, &mut activations);
+            let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);
             for ((block, adapters), own) in blocks.zip(&mut pass.blocks) {
-                own.read.copy_from(&read);
+                own.input.copy_from(&activations);
                 own.forward(block, self.base.heads, adapters);
-                read.copy_from(&own.given);
+                activations.copy_from(&own.output);
             }
-            add_mean(&read, &mut pass.mean);
-            pass.by_given = read;
+            add_mean(&activations, &mut pass.mean);
+            pass.output_gradient = activations;
         }
         let (head, bias) = (&weights.head.forward, Some(&weights.head.bias));
-        product(&pass.mean, head, bias, After::Nothing, 1, &mut pass.logits);
-        pass.logits.read_row(0, &mut pass.answer);
-        &pass.answer
+        product(&pass.mean, head, bias, Epilogue::Identity, 1, &mut pass.logits);
+        pass.logits.read_row(0, &mut pass.output);
+        &pass.output
     }
 
     fn backward(&self, weights: &Weights, pass: &mut Pass, label: f32, out: &mut Gradient<f32>) {
         if !pass.is_text || softmax::class(label, self.sizes.outputs.max(2)).is_none() {
-            return out.spoil();
+            return out.mark_non_finite();
         }
-        match &mut pass.answer[..] {
+        match &mut pass.output[..] {
             [logit] => *logit = crate::numerics::target::sigmoid(*logit) - label,
             row => softmax::gradient(row, label),
         }
-        pass.logits.write_row(0, &pass.answer);
+        pass.logits.write_row(0, &pass.output);
         let count = out.0.len().saturating_sub(2);
         let (adapters, head) = out.0.split_at_mut(count);
         if let [weight, bias] = head {
@@ -225,25 +231,25 @@ impl Network for Texts {
             return;
         }
         let back = &weights.head.backward;
-        product(&pass.logits, back, None, After::Nothing, 1, &mut pass.by_mean);
+        product(&pass.logits, back, None, Epilogue::Identity, 1, &mut pass.mean_gradient);
         let share = 1.0 / pass.tokens.len() as f32;
-        let mut gradient = std::mem::take(&mut pass.by_given);
-        for panel in 0..gradient.count() {
-            let mean = pass.by_mean.lanes(panel, 0).map(|slope| slope * share);
+        let mut gradient = std::mem::take(&mut pass.output_gradient);
+        for panel in 0..gradient.panel_count() {
+            let mean = pass.mean_gradient.lanes(panel, 0).map(|slope| slope * share);
             (0..gradient.rows()).for_each(|row| *gradient.lanes_mut(panel, row) = mean);
         }
-        let blocks = self.base.blocks[self.below..].iter().zip(&weights.blocks);
+        let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);
         let blocks = blocks.zip(&mut pass.blocks).enumerate().rev();
         for (number, ((block, maps), own)) in blocks {
             own.backward(block, maps, &mut gradient, number > 0, adapters);
         }
-        pass.by_given = gradient;
+        pass.output_gradient = gradient;
     }
 
     fn step(&self, weights: &mut Weights, gradient: &Gradient<f32>, factor: f32) {
-        let mut slopes = vec![0.0; weights.flat.len()];
-        self.order(gradient, &mut slopes);
-        let moved = weights.flat.iter_mut().zip(&slopes);
+        let mut flat_gradient = vec![0.0; weights.flat.len()];
+        self.flatten_gradient(gradient, &mut flat_gradient);
+        let moved = weights.flat.iter_mut().zip(&flat_gradient);
         moved.for_each(|(value, slope)| *value += factor * slope);
         weights.refresh();
     }
@@ -253,14 +259,14 @@ impl Network for Texts {
     }
 
     fn flatten(&self, sum: &Gradient<f64>, out: &mut [f64]) {
-        self.order(sum, out);
+        self.flatten_gradient(sum, out);
     }
 }
 
 /// Adds the mean of all rows to one row.
 fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
     let share = 1.0 / rows.rows() as f32;
-    for panel in 0..rows.count() {
+    for panel in 0..rows.panel_count() {
         for row in 0..rows.rows() {
             let sums = out.lanes_mut(panel, 0).iter_mut();
             sums.zip(rows.lanes(panel, row)).for_each(|(sum, value)| *sum += share * value);
@@ -270,7 +276,7 @@ fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
 
 impl Pass {
     /// Reads the tokens of a record, for a vocabulary of `tokens`.
-    fn read(&mut self, row: &[f32], tokens: usize) {
+    fn read_tokens(&mut self, row: &[f32], tokens: usize) {
         let is_token = |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < tokens;
         let length = row.iter().take_while(is_token).count();
         self.is_text = length > 0 && row[length..].iter().all(|value| *value == PADDING);

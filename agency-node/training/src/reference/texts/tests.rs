@@ -114,7 +114,9 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
         model.heads = 4;
         let make = |model: &Encoder| -> Box<dyn Trainer> {
             match is_remote {
-                true => Box::new(crate::remote::tests::of_texts(model, CONTEXT, &assets)),
+                true => {
+                    Box::new(crate::remote::tests::remote_text_trainer(model, CONTEXT, &assets))
+                }
                 false => text_trainer(model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap(),
             }
         };
@@ -185,7 +187,7 @@ fn for_a_head_alone_one_row_of_each_text_is_kept() {
     let path = folder.path().join("base.safetensors");
     let base = Base::load(model.base.as_ref().unwrap(), &path, &model).unwrap();
     let mut made = 0;
-    let kept = base.kept((2, &[5, 4, 2, 1, 0]), true, || {
+    let kept = base.cached_output((2, &[5, 4, 2, 1, 0]), true, || {
         made += 1;
         Panels::default()
     });

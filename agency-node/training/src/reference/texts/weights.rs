@@ -7,18 +7,18 @@ use tributary_job::family::LoraSpec;
 use super::base::{Base, Linear, MAPS};
 use crate::reference::outer::accumulate;
 use crate::reference::panels::Panels;
-use crate::reference::product::{After, add_product, product};
+use crate::reference::product::{Epilogue, add_product, product};
 
 /// The trained low-rank part of a linear map.
 pub(super) struct Adapter {
     /// Index among all adapters.
-    place: usize,
+    index: usize,
     /// A and the transpose of B, `[rank, inputs]` and `[rank, outputs]`.
     a: Panels<f32>,
     b: Panels<f32>,
     /// `s` times the transpose of A, and `s B`.
-    a_turned: Panels<f32>,
-    b_turned: Panels<f32>,
+    a_transposed: Panels<f32>,
+    b_transposed: Panels<f32>,
     scale: f32,
 }
 
@@ -34,14 +34,14 @@ pub(super) struct Weights {
 }
 
 impl Adapter {
-    fn new(place: usize, base: &Linear, rank: usize, scale: f32) -> Self {
+    fn new(index: usize, base: &Linear, rank: usize, scale: f32) -> Self {
         let (inputs, outputs) = (base.forward.rows(), base.forward.width());
         Self {
-            place,
+            index,
             a: Panels::new(rank, inputs),
             b: Panels::new(rank, outputs),
-            a_turned: Panels::new(inputs, rank),
-            b_turned: Panels::new(outputs, rank),
+            a_transposed: Panels::new(inputs, rank),
+            b_transposed: Panels::new(outputs, rank),
             scale,
         }
     }
@@ -54,51 +54,58 @@ impl Adapter {
         let scaled = |values: &[f32]| values.iter().map(|v| v * self.scale).collect::<Vec<f32>>();
         let (scaled_a, scaled_b) = (scaled(a), scaled(b));
         self.a.fill(a);
-        self.a_turned.fill_transposed(&scaled_a);
+        self.a_transposed.fill_transposed(&scaled_a);
         self.b.fill_transposed(b);
-        self.b_turned.fill(&scaled_b);
+        self.b_transposed.fill(&scaled_b);
         rest
     }
 
     /// Adds the adapter's term to the outputs of the frozen map. `inner` becomes `s A x`, `[tokens, rank]`.
     pub(super) fn forward(
         &self,
-        read: &Panels<f32>,
+        input: &Panels<f32>,
         inner: &mut Panels<f32>,
         out: &mut Panels<f32>,
     ) {
-        inner.fit(read.rows(), self.a.rows());
-        product(read, &self.a_turned, None, After::Nothing, read.rows(), inner);
+        inner.resize(input.rows(), self.a.rows());
+        product(input, &self.a_transposed, None, Epilogue::Identity, input.rows(), inner);
         add_product(inner, &self.b, out);
     }
 
-    /// Adds the gradients with respect to A, `[rank, inputs]`, and to the transpose of B, `[rank, outputs]`, to their places
-    /// in `out`, and its part to the gradient with respect to the map's input. `read` and `inner` are those of
-    /// [`Adapter::forward`], `slopes` is the gradient with respect to the map's output.
+    /// Adds the gradients with respect to A, `[rank, inputs]`, and to the transpose of B, `[rank, outputs]`, to their
+    /// places in `out`, and its part to the gradient with respect to the map's input. `input` and `inner` are those of
+    /// [`Adapter::forward`], `output_gradient` is the gradient with respect to the map's output.
     pub(super) fn backward(
         &self,
-        [read, inner, slopes]: [&Panels<f32>; 3],
-        by_read: Option<&mut Panels<f32>>,
+        [input, inner, output_gradient]: [&Panels<f32>; 3],
+        input_gradient: Option<&mut Panels<f32>>,
         out: &mut [Panels<f32>],
     ) {
-        let Some([a, b]) = out.get_mut(self.place * 2..self.place * 2 + 2) else { return };
-        let tokens = read.rows();
-        let mut by_inner = Panels::new(tokens, self.a.rows());
-        product(slopes, &self.b_turned, None, After::Nothing, tokens, &mut by_inner);
-        accumulate(&by_inner, read, tokens, a);
-        accumulate(inner, slopes, tokens, b);
-        if let Some(by_read) = by_read {
-            add_product(&by_inner, &self.a, by_read);
+        let Some([a, b]) = out.get_mut(self.index * 2..self.index * 2 + 2) else { return };
+        let tokens = input.rows();
+        let mut inner_gradient = Panels::new(tokens, self.a.rows());
+        product(
+            output_gradient,
+            &self.b_transposed,
+            None,
+            Epilogue::Identity,
+            tokens,
+            &mut inner_gradient,
+        );
+        accumulate(&inner_gradient, input, tokens, a);
+        accumulate(inner, output_gradient, tokens, b);
+        if let Some(input_gradient) = input_gradient {
+            add_product(&inner_gradient, &self.a, input_gradient);
         }
     }
 }
 
 impl Weights {
-    /// Allocates the head and the adapters of all blocks from index `below`.
-    pub(super) fn new(base: &Base, lora: &LoraSpec, below: usize, outputs: usize) -> Self {
+    /// Allocates the head and the adapters of all blocks from index `frozen_blocks`.
+    pub(super) fn new(base: &Base, lora: &LoraSpec, frozen_blocks: usize, outputs: usize) -> Self {
         let scale = (lora.alpha / f64::from(lora.rank)) as f32;
         let mut count = 0;
-        let blocks = base.blocks[below..].iter().map(|block| {
+        let blocks = base.blocks[frozen_blocks..].iter().map(|block| {
             let mut adapters = [const { None }; 6];
             for target in &lora.targets {
                 let Some(map) = MAPS.iter().position(|map| map == target) else { continue };
@@ -122,7 +129,7 @@ impl Weights {
         let mut rest = &self.flat[..];
         for block in &mut self.blocks {
             let mut adapters: Vec<_> = block.iter_mut().flatten().collect();
-            adapters.sort_by_key(|adapter| adapter.place);
+            adapters.sort_by_key(|adapter| adapter.index);
             for adapter in adapters {
                 rest = adapter.fill(rest);
             }

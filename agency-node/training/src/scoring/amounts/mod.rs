@@ -2,7 +2,7 @@
 //!
 //! Results computed on an agency's records are sensitive. This module is independent of rounds and noise.
 
-use tributary_job::evaluation::{AMOUNTS_LEN, shares};
+use tributary_job::evaluation::{REGRESSION_LEN, regression_contribution};
 use tributary_job::{LabelScale, Normalisation};
 
 use crate::scoring::evaluation::{Evaluation, predict};
@@ -11,7 +11,7 @@ use tributary_data::dataset::Dataset;
 
 /// Regression errors on a set of records, in the label's original unit.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Errors {
+pub struct RegressionErrors {
     /// Mean absolute error.
     pub absolute: f64,
     /// Fraction of a constant model's loss that the model explains: R squared for numbers, or the explained deviance
@@ -22,15 +22,15 @@ pub struct Errors {
 }
 
 /// Labels and predictions of a set of records, with the label scale of the training data.
-struct Answers {
+struct Predictions {
     scale: LabelScale,
     exposures: Option<Vec<f64>>,
     labels: Vec<f64>,
-    said: Vec<f64>,
+    predicted: Vec<f64>,
 }
 
-impl Answers {
-    fn of(
+impl Predictions {
+    fn compute(
         trainer: &mut dyn Trainer,
         parameters: &[f32],
         dataset: &Dataset,
@@ -40,9 +40,9 @@ impl Answers {
         let Some(scale) = dataset.label_scale(norm) else { return Ok(None) };
         let outputs = predict(trainer, parameters, dataset, rows, norm)?;
         let exposures = dataset.exposures(rows);
-        let said = in_units(&scale, &outputs, exposures.as_deref());
+        let predicted = to_label_units(&scale, &outputs, exposures.as_deref());
         let labels = dataset.labels(rows).into_iter().map(f64::from).collect();
-        Ok(Some(Self { scale, exposures, labels, said }))
+        Ok(Some(Self { scale, exposures, labels, predicted }))
     }
 
     fn exposure(&self, at: usize) -> Option<f64> {
@@ -52,12 +52,12 @@ impl Answers {
 
 /// Converts model outputs to the label's original unit. With exposures, the results are expected counts.
 #[must_use]
-pub fn in_units(scale: &LabelScale, outputs: &[f32], exposures: Option<&[f64]>) -> Vec<f64> {
+pub fn to_label_units(scale: &LabelScale, outputs: &[f32], exposures: Option<&[f64]>) -> Vec<f64> {
     let exposure = |at: usize| exposures.and_then(|all| all.get(at)).copied();
-    outputs.iter().enumerate().map(|(at, output)| scale.answer(*output, exposure(at))).collect()
+    outputs.iter().enumerate().map(|(at, output)| scale.prediction(*output, exposure(at))).collect()
 }
 
-/// Measures a model on records whose label is a number or a count: the mean loss and the [`Errors`].
+/// Measures a model on records whose label is a number or a count: the mean loss and the [`RegressionErrors`].
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -68,48 +68,54 @@ pub(crate) fn evaluate(
     rows: &[u32],
     norm: &Normalisation,
 ) -> Result<Evaluation, TrainerError> {
-    let answers = Answers::of(trainer, parameters, dataset, rows, norm)?;
-    Ok(answers.map_or_else(Evaluation::default, |answers| measured(&answers)))
+    let predictions = Predictions::compute(trainer, parameters, dataset, rows, norm)?;
+    Ok(predictions.map_or_else(Evaluation::default, |predictions| compute_metrics(&predictions)))
 }
 
 /// Evaluates given predictions, which are in the label's original unit.
-pub(crate) fn evaluate_answers(dataset: &Dataset, rows: &[u32], said: Vec<f64>) -> Evaluation {
+pub(crate) fn evaluate_predictions(
+    dataset: &Dataset,
+    rows: &[u32],
+    predicted: Vec<f64>,
+) -> Evaluation {
     let Some(scale) = dataset.label_scale(&Normalisation::identity(0)) else {
         return Evaluation::default();
     };
     let labels = dataset.labels(rows).into_iter().map(f64::from).collect();
-    measured(&Answers { scale, exposures: dataset.exposures(rows), labels, said })
+    compute_metrics(&Predictions { scale, exposures: dataset.exposures(rows), labels, predicted })
 }
 
-fn measured(answers: &Answers) -> Evaluation {
-    let count = answers.labels.len();
-    let mut found = Evaluation { records: count, ..Evaluation::default() };
+fn compute_metrics(predictions: &Predictions) -> Evaluation {
+    let count = predictions.labels.len();
+    let mut evaluation = Evaluation { records: count, ..Evaluation::default() };
     if count == 0 {
-        return found;
+        return evaluation;
     }
     // Fit the best constant to the evaluated records.
-    let exposure = |at: usize| answers.exposure(at).unwrap_or(1.0);
-    let watched: f64 = (0..count).map(exposure).sum();
-    let constant = answers.labels.iter().sum::<f64>() / watched;
-    let (mut absolute, mut loss, mut of_constant) = (0.0, 0.0, 0.0);
-    for (at, (label, said)) in answers.labels.iter().zip(&answers.said).enumerate() {
-        let miss = answers.scale.miss(*said, *label);
+    let exposure = |at: usize| predictions.exposure(at).unwrap_or(1.0);
+    let total_exposure: f64 = (0..count).map(exposure).sum();
+    let constant = predictions.labels.iter().sum::<f64>() / total_exposure;
+    let (mut absolute, mut loss, mut constant_loss) = (0.0, 0.0, 0.0);
+    for (at, (label, predicted)) in
+        predictions.labels.iter().zip(&predictions.predicted).enumerate()
+    {
+        let miss = predictions.scale.error(*predicted, *label);
         absolute += miss.absolute;
         loss += miss.loss;
-        of_constant += answers.scale.miss(constant * exposure(at), *label).loss;
+        constant_loss += predictions.scale.error(constant * exposure(at), *label).loss;
     }
     let records = count as f64;
-    found.log_loss = Some(loss / records);
-    let explained = (of_constant > 0.0).then(|| 1.0 - loss / of_constant);
-    found.errors = Some(Errors {
+    evaluation.log_loss = Some(loss / records);
+    let explained = (constant_loss > 0.0).then(|| 1.0 - loss / constant_loss);
+    evaluation.errors = Some(RegressionErrors {
         absolute: absolute / records,
         explained,
-        constant_loss: of_constant / records,
+        constant_loss: constant_loss / records,
     });
-    found
+    evaluation
 }
 
-/// Returns each record's contribution to an evaluation round: see [`shares`].
+/// Returns each record's contribution to an evaluation round: see [`regression_contribution`].
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -119,16 +125,20 @@ pub(crate) fn contributions(
     dataset: &Dataset,
     rows: &[u32],
     norm: &Normalisation,
-) -> Result<Vec<[f64; AMOUNTS_LEN]>, TrainerError> {
-    let Some(answers) = Answers::of(trainer, parameters, dataset, rows, norm)? else {
+) -> Result<Vec<[f64; REGRESSION_LEN]>, TrainerError> {
+    let Some(predictions) = Predictions::compute(trainer, parameters, dataset, rows, norm)? else {
         return Ok(Vec::new());
     };
-    let (scale, ordinary) = (answers.scale, answers.scale.ordinary_loss());
-    let records = answers.labels.iter().zip(&answers.said).enumerate();
-    let of = |(at, (label, said)): (usize, (&f64, &f64))| {
-        let miss = scale.miss(*said, *label);
-        let of_mean = scale.miss(scale.constant(answers.exposure(at)), *label);
-        shares(miss.absolute / scale.deviation, miss.loss / ordinary, of_mean.loss / ordinary)
+    let (scale, ordinary) = (predictions.scale, predictions.scale.loss_normaliser());
+    let records = predictions.labels.iter().zip(&predictions.predicted).enumerate();
+    let of = |(at, (label, predicted)): (usize, (&f64, &f64))| {
+        let miss = scale.error(*predicted, *label);
+        let of_mean = scale.error(scale.constant(predictions.exposure(at)), *label);
+        regression_contribution(
+            miss.absolute / scale.deviation,
+            miss.loss / ordinary,
+            of_mean.loss / ordinary,
+        )
     };
     Ok(records.map(of).collect())
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::reference::ReferenceTrainer;
 use crate::scoring::quality::contribution;
-use tributary_job::evaluation::{Bins, Quality, RECORD_NORM, Source};
+use tributary_job::evaluation::{Bins, Quality, RECORD_NORM, SumProperties};
 use tributary_job::family::Mlp;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, Transform};
 
@@ -20,7 +20,7 @@ fn table(label: LabelSpec) -> (Dataset, ReferenceTrainer, Normalisation) {
     let all: Vec<u32> = (0..300).collect();
     let sums = data.statistics_contribution(&all);
     let norm = Normalisation::from_sums(&sums, tributary_job::model::state::Noise::InSums(0.0));
-    let trainer = ReferenceTrainer::of(&ModelSpec::Mlp(Mlp { hidden: vec![] }), &spec);
+    let trainer = ReferenceTrainer::from_spec(&ModelSpec::Mlp(Mlp { hidden: vec![] }), &spec);
     (data, trainer, norm)
 }
 
@@ -29,7 +29,7 @@ fn fitted(data: &Dataset, trainer: &mut ReferenceTrainer, norm: &Normalisation) 
     let all: Vec<u32> = (0..300).collect();
     let (mut inputs, mut parameters) = (Vec::new(), vec![0.0, 0.0]);
     data.features(&all, norm, &mut inputs);
-    let labels = data.learned(&all, norm);
+    let labels = data.training_targets(&all, norm);
     for _ in 0..400 {
         let rows = crate::Rows::new(&inputs, 1).unwrap();
         let sum = trainer.gradient_sum(&parameters, &crate::Batch::new(rows, &labels).unwrap());
@@ -67,19 +67,23 @@ fn sums_say_what_a_direct_measurement_says() {
         let all: Vec<u32> = (0..300).collect();
         let parameters = fitted(&data, &mut trainer, &norm);
         let direct = evaluate(&mut trainer, &parameters, &data, &all, &norm).unwrap();
-        let (scale, bins) = (data.label_scale(&norm).unwrap(), Bins::Amounts { counts, exposed });
+        let (scale, bins) =
+            (data.label_scale(&norm).unwrap(), Bins::Regression { counts, exposed });
         let units: Vec<&[u32]> = all.chunks(1).collect();
         let mut sum = |units: &[&[u32]], once| {
             contribution(&mut trainer, &parameters, &data, units, &norm, (bins, 2), once).unwrap()
         };
-        let quality = Quality::of(&sum(&units, false), &Source { bins, sigma: 0.0, weight: 1.0 });
+        let quality = Quality::from_sum(
+            &sum(&units, false),
+            &SumProperties { bins, sigma: 0.0, weight: 1.0 },
+        );
         let (quality, errors) = (quality.unwrap(), direct.errors.unwrap());
         let misses = quality.misses.unwrap();
         let near = |found: f64, wanted: f64| {
             assert!((found - wanted).abs() < 0.02 * wanted.abs().max(0.1), "{found} {wanted}");
         };
         near(quality.records, 300.0);
-        near(quality.log_loss * scale.ordinary_loss(), direct.log_loss.unwrap());
+        near(quality.log_loss * scale.loss_normaliser(), direct.log_loss.unwrap());
         near(misses.absolute.value * scale.deviation, errors.absolute);
         // With exposures, their mean is known only approximately.
         let explained = misses.explained.unwrap().value - errors.explained.unwrap();

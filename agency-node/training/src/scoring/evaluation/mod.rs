@@ -6,7 +6,7 @@
 use tributary_job::Normalisation;
 
 use crate::batch::{Batch, Rows};
-use crate::scoring::amounts::{self, Errors};
+use crate::scoring::amounts::{self, RegressionErrors};
 use crate::scoring::concordance::concordance;
 use crate::scoring::metrics;
 use crate::trainer::{EventLosses, TokenLosses, Trainer, TrainerError};
@@ -28,12 +28,16 @@ pub struct Evaluation {
     /// intervals), squared error for numbers, or Poisson deviance for counts. The last two use the label's unit.
     pub log_loss: Option<f64>,
     /// Regression errors, for numeric and count targets.
-    pub errors: Option<Errors>,
+    pub errors: Option<RegressionErrors>,
 }
 
 impl Evaluation {
     /// Computes classification metrics from each record's positive-class probability or class probabilities.
-    pub(crate) fn of(probabilities: &[f32], outputs: usize, labels: &[f32]) -> Self {
+    pub(crate) fn from_probabilities(
+        probabilities: &[f32],
+        outputs: usize,
+        labels: &[f32],
+    ) -> Self {
         let records = labels.len();
         if outputs > 1 {
             return Self {
@@ -54,12 +58,12 @@ impl Evaluation {
     }
 
     /// Computes survival metrics from summed losses and per-record risks on any scale.
-    pub(crate) fn of_events(total: &EventLosses, risks: &[f32], labels: &[f32]) -> Self {
+    pub(crate) fn from_event_losses(total: &EventLosses, risks: &[f32], labels: &[f32]) -> Self {
         let records = labels.len();
         Self {
             records,
             auc: concordance(risks, labels),
-            accuracy: (total.known > 0).then(|| total.right as f64 / total.known as f64),
+            accuracy: (total.known > 0).then(|| total.correct as f64 / total.known as f64),
             log_loss: (records > 0).then(|| total.nats / records as f64),
             errors: None,
         }
@@ -84,10 +88,10 @@ pub fn evaluate(
 }
 
 /// The maximum number of rows per trainer call, and a callback that receives the number of rows completed.
-pub type Parts<'a> = (usize, &'a mut dyn FnMut(usize));
+pub type EvaluationProgress<'a> = (usize, &'a mut dyn FnMut(usize));
 
 /// As [`evaluate`], with progress reports for slow models. Regression and survival models are evaluated in one part.
-/// Parts of any multiple of [`WINDOWS_AT_ONCE`](crate::trainer::WINDOWS_AT_ONCE) rows give the same bits.
+/// Parts of any multiple of [`WINDOW_BATCH_SIZE`](crate::trainer::WINDOW_BATCH_SIZE) rows give the same bits.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -96,24 +100,30 @@ pub fn evaluate_in_parts(
     parameters: &[f32],
     (dataset, rows): (&Dataset, &[u32]),
     norm: &Normalisation,
-    (size, done): Parts<'_>,
+    (size, report_progress): EvaluationProgress<'_>,
 ) -> Result<Evaluation, TrainerError> {
     if !dataset.has_labels() {
-        return evaluate_tokens(trainer, parameters, (dataset, rows), norm, (size, done));
+        return evaluate_tokens(
+            trainer,
+            parameters,
+            (dataset, rows),
+            norm,
+            (size, report_progress),
+        );
     }
-    if dataset.has_amounts() {
+    if dataset.has_numeric_label() {
         return amounts::evaluate(trainer, parameters, dataset, rows, norm);
     }
     if dataset.has_durations() {
         return evaluate_events(trainer, parameters, dataset, rows, norm);
     }
-    let (mut probabilities, mut through) = (Vec::with_capacity(rows.len()), 0);
+    let (mut probabilities, mut completed) = (Vec::with_capacity(rows.len()), 0);
     for part in rows.chunks(size.max(1)) {
         probabilities.extend(predict(trainer, parameters, dataset, part, norm)?);
-        through += part.len();
-        done(through);
+        completed += part.len();
+        report_progress(completed);
     }
-    Ok(Evaluation::of(&probabilities, trainer.outputs(), &dataset.labels(rows)))
+    Ok(Evaluation::from_probabilities(&probabilities, trainer.outputs(), &dataset.labels(rows)))
 }
 
 /// Predicts the given records: as [`Trainer::predict`], in their order.
@@ -153,12 +163,13 @@ fn evaluate_events(
         let labels = dataset.labels(chunk);
         let batch = Batch::new(Rows::new(&inputs, dataset.input_width())?, &labels)?;
         risks.extend(trainer.predict(parameters, batch.rows())?);
-        let EventLosses { nats, known, right } = trainer.event_losses(parameters, &batch)?;
+        let EventLosses { nats, known, correct: right } =
+            trainer.event_losses(parameters, &batch)?;
         total.nats += nats;
         total.known += known;
-        total.right += right;
+        total.correct += right;
     }
-    Ok(Evaluation::of_events(&total, &risks, &dataset.labels(rows)))
+    Ok(Evaluation::from_event_losses(&total, &risks, &dataset.labels(rows)))
 }
 
 /// Evaluates a language model, or a model that predicts values of the row itself.
@@ -167,9 +178,9 @@ fn evaluate_tokens(
     parameters: &[f32],
     (dataset, rows): (&Dataset, &[u32]),
     norm: &Normalisation,
-    (size, done): Parts<'_>,
+    (size, report_progress): EvaluationProgress<'_>,
 ) -> Result<Evaluation, TrainerError> {
-    let (mut total, mut windows, mut through) = (TokenLosses::default(), Vec::new(), 0);
+    let (mut total, mut windows, mut completed) = (TokenLosses::default(), Vec::new(), 0);
     let mut rows = rows.to_vec();
     if dataset.is_language_model() {
         // Sort by length, because batched windows are padded to the longest.
@@ -181,18 +192,18 @@ fn evaluate_tokens(
     for part in rows.chunks(size.clamp(1, CHUNK)) {
         dataset.features(part, norm, &mut windows);
         let view = Rows::new(&windows, dataset.input_width())?;
-        for TokenLosses { nats, tokens, right } in
+        for TokenLosses { nats, tokens, correct: right } in
             trainer.batched_window_losses(parameters, view)?
         {
             total.nats += nats;
             total.tokens += tokens;
-            total.right += right;
+            total.correct += right;
         }
-        through += part.len();
-        done(through);
+        completed += part.len();
+        report_progress(completed);
     }
     let mean = |sum: f64| (total.tokens > 0).then(|| sum / total.tokens as f64);
-    let accuracy = mean(total.right as f64).filter(|_| dataset.is_language_model());
+    let accuracy = mean(total.correct as f64).filter(|_| dataset.is_language_model());
     let log_loss = mean(total.nats);
     Ok(Evaluation { records: rows.len(), accuracy, log_loss, ..Evaluation::default() })
 }

@@ -43,7 +43,7 @@ fn a_table_of_pixels_loads_and_a_logistic_model_of_ten_classes_learns_it() {
     assert_eq!(data.labels(&[0, 7, 19]), [0.0, 7.0, 9.0]);
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let mut trainer = ReferenceTrainer::new(&model, 784, 10);
-    let initial = ParameterLayout::of(&model, 784, 10).initial_parameters(1);
+    let initial = ParameterLayout::from_model(&model, 784, 10).initial_parameters(1);
     let rows: Vec<u32> = (0..1500).collect();
     let (fit, held_out) = rows.split_at(1000);
     let mut measure = |p: &[f32]| evaluate(&mut trainer, p, &data, held_out, &norm).unwrap();

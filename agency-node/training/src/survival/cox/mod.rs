@@ -47,7 +47,7 @@ impl CoxTrainer {
     }
 
     /// The logarithm of a record's hazard in each interval.
-    fn hazards(&self, parameters: &[f32], row: &[f32]) -> Vec<f64> {
+    fn log_hazards(&self, parameters: &[f32], row: &[f32]) -> Vec<f64> {
         let (coefficients, baseline) = parameters.split_at(self.inputs);
         let score = score(coefficients, row);
         baseline.iter().map(|alpha| f64::from(*alpha) + score).collect()
@@ -59,7 +59,7 @@ impl CoxTrainer {
             out.fill(f64::NAN);
             return;
         };
-        let expected = follow_up.expected(&self.hazards(parameters, row));
+        let expected = follow_up.expected_events(&self.log_hazards(parameters, row));
         let events = if follow_up.event.is_some() { 1.0 } else { 0.0 };
         let residual = expected.iter().sum::<f64>() - events;
         let (by_coefficient, by_interval) = out.split_at_mut(self.inputs);
@@ -81,23 +81,23 @@ impl CoxTrainer {
         // Allow for the rounding error of summing `dimension` squares in f64.
         let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
         let mut total = ClippedSum::zeros(dimension);
-        let (mut own, mut block) = (vec![0.0; dimension], vec![0.0; dimension]);
+        let (mut unit_gradient, mut block) = (vec![0.0; dimension], vec![0.0; dimension]);
         let rows: Vec<&[f32]> = batch.rows().values().chunks_exact(self.inputs).collect();
         let units: Vec<_> = batch.unit_ranges().collect();
         for group in units.chunks(MICROBATCH) {
             block.fill(0.0);
             for unit in group {
-                own.fill(0.0);
+                unit_gradient.fill(0.0);
                 for (row, label) in rows[unit.clone()].iter().zip(&batch.labels()[unit.clone()]) {
-                    self.add_gradient(parameters, row, *label, &mut own);
+                    self.add_gradient(parameters, row, *label, &mut unit_gradient);
                 }
-                let squared: f64 = own.iter().map(|v| v * v).sum();
+                let squared: f64 = unit_gradient.iter().map(|v| v * v).sum();
                 let Some(factor) = weighting.factor(squared * rounding) else {
                     total.non_finite += 1;
                     continue;
                 };
-                total.within += usize::from(factor == 1.0);
-                block.iter_mut().zip(&own).for_each(|(sum, v)| *sum += factor * v);
+                total.unclipped += usize::from(factor == 1.0);
+                block.iter_mut().zip(&unit_gradient).for_each(|(sum, v)| *sum += factor * v);
             }
             total.sum.iter_mut().zip(&block).for_each(|(sum, v)| *sum += v);
         }
@@ -174,7 +174,8 @@ impl Trainer for CoxTrainer {
     ) -> Result<Vec<f32>, TrainerError> {
         check_call(self.dimension(), self.inputs, parameters, features)?;
         let rows = features.values().chunks_exact(self.inputs);
-        let probability = |row| self.intervals.probability(&self.hazards(parameters, row)) as f32;
+        let probability =
+            |row| self.intervals.probability(&self.log_hazards(parameters, row)) as f32;
         Ok(rows.map(probability).collect())
     }
 
@@ -187,7 +188,7 @@ impl Trainer for CoxTrainer {
         let mut total = EventLosses::default();
         let rows = batch.rows().values().chunks_exact(self.inputs);
         for (row, label) in rows.zip(batch.labels()) {
-            self.intervals.add_loss(&self.hazards(parameters, row), *label, &mut total);
+            self.intervals.add_loss(&self.log_hazards(parameters, row), *label, &mut total);
         }
         Ok(total)
     }

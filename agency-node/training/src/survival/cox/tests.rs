@@ -17,7 +17,7 @@ fn model(intervals: &[f64]) -> Cox {
 
 #[test]
 fn conforms() {
-    crate::conformance::suite_over(
+    crate::conformance::suite_for_models(
         &|model, inputs, _| match model {
             ModelSpec::Cox(model) => Box::new(CoxTrainer::new(model, inputs).unwrap()),
             other => panic!("{other:?}"),
@@ -40,13 +40,13 @@ fn a_gradient_and_a_loss_by_hand() {
     }
     let losses = trainer.event_losses(&parameters, &batch).unwrap();
     assert!((losses.nats - (5.0 - 6f64.ln())).abs() < 1e-6);
-    assert_eq!((losses.known, losses.right), (1, 1));
+    assert_eq!((losses.known, losses.correct), (1, 1));
     // 2 + 6 expected by the end.
     let p = trainer.predict(&parameters, batch.rows()).unwrap();
     assert!((f64::from(p[0]) - (1.0 - (-8f64).exp())).abs() < 1e-6);
     let clipped = trainer.clipped_gradient_sum(&parameters, &batch, 0.5).unwrap();
     let norm = clipped.sum.iter().map(|v| v * v).sum::<f64>().sqrt();
-    assert!(norm <= 0.5 && norm > 0.499 && clipped.within == 0);
+    assert!(norm <= 0.5 && norm > 0.499 && clipped.unclipped == 0);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn intervals_that_do_not_rise_are_refused() {
 }
 
 /// Log hazard ratios of the synthetic records.
-const TRUE: [f64; 3] = [0.7, -0.5, 0.3];
+const TRUE_COEFFICIENTS: [f64; 3] = [0.7, -0.5, 0.3];
 
 /// Uniform draws.
 struct Draws(ChaCha20Rng);
@@ -69,15 +69,15 @@ impl Draws {
 }
 
 /// A record: features within +-1, time, whether the event came.
-type Life = ([f64; 3], f64, bool);
+type SurvivalRecord = ([f64; 3], f64, bool);
 
 /// Generates records with a Weibull baseline, whose hazard rises within every interval, and independent censoring.
-fn lives(count: usize) -> Vec<Life> {
+fn survival_records(count: usize) -> Vec<SurvivalRecord> {
     let mut draws = Draws(ChaCha20Rng::seed_from_u64(8));
     (0..count)
         .map(|_| {
             let x = [0; 3].map(|_| draws.unit() * 2.0 - 1.0);
-            let score: f64 = x.iter().zip(TRUE).map(|(x, b)| x * b).sum();
+            let score: f64 = x.iter().zip(TRUE_COEFFICIENTS).map(|(x, b)| x * b).sum();
             let time = (-draws.unit().ln() / (0.05 * score.exp())).powf(1.0 / 1.5);
             let until = draws.unit() * 16.0;
             (x, time.min(until), time <= until)
@@ -87,8 +87,8 @@ fn lives(count: usize) -> Vec<Life> {
 
 /// Cox's partial likelihood by Newton's method, with Breslow's sums over the risk set.
 #[allow(clippy::needless_range_loop, reason = "matrices are read by index")]
-fn newton(lives: &[Life]) -> [f64; 3] {
-    let mut order: Vec<&Life> = lives.iter().collect();
+fn newton(lives: &[SurvivalRecord]) -> [f64; 3] {
+    let mut order: Vec<&SurvivalRecord> = lives.iter().collect();
     order.sort_by(|a, b| b.1.total_cmp(&a.1));
     let mut beta = [0.0; 3];
     for _ in 0..25 {
@@ -134,7 +134,7 @@ fn solve(mut a: [[f64; 3]; 3], mut b: [f64; 3]) -> [f64; 3] {
     b
 }
 
-fn table(lives: &[Life]) -> Dataset {
+fn table(lives: &[SurvivalRecord]) -> Dataset {
     let feature = |column: &str| FeatureSpec::Numeric {
         column: column.into(),
         min: -1.0,
@@ -155,7 +155,7 @@ fn table(lives: &[Life]) -> Dataset {
 /// coefficients (three standard errors are about 0.1).
 #[test]
 fn coefficients_are_those_of_the_partial_likelihood() {
-    let lives = lives(4000);
+    let lives = survival_records(4000);
     let events = lives.iter().filter(|life| life.2).count();
     assert!((1500..3500).contains(&events), "{events}");
     let cox = newton(&lives);
@@ -173,7 +173,7 @@ fn coefficients_are_those_of_the_partial_likelihood() {
         let source = [Source { dataset: &data, rows: &rows }];
         parameters = train(&mut trainer, &source, &norm, parameters, &settings).unwrap();
     }
-    for ((found, cox), truth) in parameters.iter().zip(cox).zip(TRUE) {
+    for ((found, cox), truth) in parameters.iter().zip(cox).zip(TRUE_COEFFICIENTS) {
         let found = f64::from(*found);
         assert!((found - cox).abs() < 0.02, "{parameters:?} but Cox says {cox}");
         assert!((found - truth).abs() < 0.1, "{parameters:?} but the truth is {truth}");

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_daemon::doctor::Report;
-use tributary_store::{Offered, Store};
-use tributary_value::calendar::utc;
+use tributary_store::{OfferedDataset, Store};
+use tributary_value::calendar::format_utc;
 
 use super::Examination;
 use crate::administration::status;
@@ -31,7 +31,7 @@ impl Examination<'_> {
             if member.contains('/') || agencies.contains(&member) {
                 continue;
             }
-            let until = utc(expires_at);
+            let until = format_utc(expires_at);
             if expires_at < self.now {
                 let message = format!(
                     "the invitation of {member} expired unused at {until}; `aggregator node revoke {member}` withdraws it"
@@ -49,10 +49,10 @@ impl Examination<'_> {
                     .about(&member);
             }
         }
-        let shut_out = status::shut_out(&store.certificates().await?, self.now);
+        let shut_out = status::locked_out_members(&store.certificates().await?, self.now);
         let connected: BTreeSet<String> =
             store.connected().await?.into_iter().map(|one| one.agency).collect();
-        let offered = store.offered().await?;
+        let offered = store.offered_datasets().await?;
         let offering: BTreeSet<&String> = offered.iter().map(|offer| &offer.agency).collect();
         for agency in &agencies {
             if shut_out.contains(agency) && !(is_served && connected.contains(agency)) {
@@ -94,9 +94,9 @@ impl Examination<'_> {
     }
 }
 
-fn check_offers(report: &mut Report, offered: &[Offered], agencies: usize) {
+fn check_offers(report: &mut Report, offered: &[OfferedDataset], agencies: usize) {
     let mut holders = BTreeMap::<&str, Vec<&str>>::new();
-    for Offered { agency, dataset, card, .. } in offered {
+    for OfferedDataset { agency, dataset, card, .. } in offered {
         holders.entry(dataset).or_default().push(agency);
         if card.is_none() {
             let message =

@@ -14,10 +14,10 @@ use tributary_control_plane::unix_now;
 use tributary_daemon::doctor::{DoctorOptions, Report};
 use tributary_process::shell::quoted;
 use tributary_store::Store;
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 
 use super::{check, status, store};
-use crate::Dir;
+use crate::DataDirArg;
 
 /// Seconds by which a stored time may lie ahead of the clock, as between the machines of a cluster.
 const CLOCK_TOLERANCE: i64 = 300;
@@ -26,7 +26,7 @@ const CLOCK_TOLERANCE: i64 = 300;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Doctor {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     #[command(flatten)]
     options: DoctorOptions,
 }
@@ -99,7 +99,7 @@ impl Examination<'_> {
                 report.problem("settings", error, edit(&dir.config_file()));
             }
         }
-        let tried = SignIn::of(config, dir.path()).map_err(|error| format!("{error:#}"));
+        let tried = SignIn::from_config(config, dir.path()).map_err(|error| format!("{error:#}"));
         if let Err(why) = tried.and_then(|sign_in| sign_in.map_or(Ok(()), |own| own.try_provider()))
         {
             let secret =
@@ -111,12 +111,12 @@ impl Examination<'_> {
     }
 
     async fn check_state(&self, report: &mut Report) -> anyhow::Result<()> {
-        for warning in check::servers(self.dir, self.config).await? {
+        for warning in check::check_stores(self.dir, self.config).await? {
             report.note("state", warning);
         }
         let store = self.dir.store().await?;
         let processes = if store.is_shared() { store.processes().await? } else { Vec::new() };
-        let is_served = running::service(self.dir)?.is_some() || !processes.is_empty();
+        let is_served = running::find_service(self.dir)?.is_some() || !processes.is_empty();
         if !is_served {
             report.problem("service", "the service is not running", self.command("serve"));
         } else if let Some(problem) = status::store_problem(&store, &store.outages().await?).await {
@@ -125,7 +125,7 @@ impl Examination<'_> {
         for warning in running::cluster_warnings(&processes) {
             report.note("cluster", warning);
         }
-        for line in store::lost_lines(&store.lost_objects().await?) {
+        for line in store::describe_lost_objects(&store.lost_objects().await?) {
             report.note("lost-object", line);
         }
         let newest =
@@ -133,8 +133,8 @@ impl Examination<'_> {
         if let Some(issued) = newest.filter(|issued| *issued > self.now + CLOCK_TOLERANCE) {
             let message = format!(
                 "the clock shows {}, but a certificate was issued at {}",
-                utc(self.now),
-                utc(issued)
+                format_utc(self.now),
+                format_utc(issued)
             );
             report.problem("clock", message, "sudo timedatectl set-ntp true");
         }
@@ -161,12 +161,13 @@ impl Examination<'_> {
                 Holder::Member(name) => (name.as_str(), "agency-node renew".to_owned()),
             };
             if ends <= self.now {
-                let message = format!("the certificate of {holder} expired at {}", utc(ends));
+                let message =
+                    format!("the certificate of {holder} expired at {}", format_utc(ends));
                 report.problem("certificate", message, fix).about(subject);
             } else if is_due {
                 let message = format!(
                     "the certificate of {holder} expires at {}; its holder has to renew it",
-                    utc(ends)
+                    format_utc(ends)
                 );
                 report.note("certificate", message).about(subject).fix(fix);
             }

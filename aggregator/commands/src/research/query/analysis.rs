@@ -6,11 +6,11 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
-    AnswerContent, Answered, Noise, analysis_schema, mixed_units,
+    AnswerContent, Noise, VerifiedAnswer, analysis_schema, mixed_units,
 };
 use tributary_statistics::{AnalysisQuestion, Finished, Options, Outcome, Report, Request};
 
-use super::ask::{self, Received};
+use super::ask::{self, QueryOutcome};
 use crate::target::TargetArgs;
 
 /// The id of the `--job` option.
@@ -57,7 +57,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
             return Ok(Finished::without_rounds(report, Vec::new()));
         }
         let mut client = self.target.open().await?;
-        let entries = super::find_current(&mut client, question.request.dataset()).await?;
+        let entries = super::find_current_entries(&mut client, question.request.dataset()).await?;
         let (mut schema, notes) = analysis_schema(question, &entries)?;
         if let Some(report) = question.request.answer_without_rounds(&schema)? {
             notes.iter().for_each(|note| eprintln!("note: {note}"));
@@ -71,21 +71,21 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
         let request = QueryRequest { question, noise, person: self.options.unit(), study, project };
         let inquiry =
-            driver::inquire(&mut ask::Backend::new(&mut client), request, &entries).await?;
+            driver::prepare_query(&mut ask::Backend::new(&mut client), request, &entries).await?;
         inquiry.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
         if self.options.plan {
-            let there = inquiry.there();
+            let there = inquiry.connected_agencies();
             let (spec, plan) = (inquiry.job(&there)?, inquiry.plan(&there)?);
-            ask::tell(&inquiry, &there, &mut BTreeSet::new());
-            ask::warn_of_few(there.len());
+            ask::report_omitted_agencies(&inquiry, &there, &mut BTreeSet::new());
+            ask::warn_of_few_agencies(there.len());
             super::warn(&mixed_units(&spec, &entries));
             schema.agencies.retain(|(name, _)| there.contains(name));
             let query =
                 spec.query.as_ref().ok_or_else(|| anyhow::anyhow!("the job contains no query"))?;
             return Finished::from_plan(question, &schema, query, Some(&plan));
         }
-        let Received { answered, is_stored, all } =
-            ask::ask(&mut client, &self.target.option(), inquiry, self.again).await?;
+        let QueryOutcome { answered, is_stored, agency_count: all } =
+            ask::run_query(&mut client, &self.target.to_cli_option(), inquiry, self.again).await?;
         schema.agencies.retain(|(name, _)| answered.spec().agencies.contains(name));
         let ending = if is_stored {
             format!(
@@ -103,15 +103,15 @@ impl<R: Args + Request> RemoteAnalysis<R> {
 
     async fn show_earlier(&self, job: &str) -> anyhow::Result<Finished> {
         let mut client = self.target.open().await?;
-        let answered = ask::come_back(&mut client, &self.target.option(), job).await?;
-        let entries = super::find(&mut client, &answered.spec().dataset).await?;
+        let answered = ask::await_answer(&mut client, &self.target.to_cli_option(), job).await?;
+        let entries = super::find_entries(&mut client, &answered.spec().dataset).await?;
         finish(&answered, None, &format!("{job}, {}.", answered.day()), &entries, Outcome::report)
     }
 }
 
 /// Computes the result of a verified analysis. `all` agencies have the dataset, and `ending` ends the last line.
 pub(super) fn finish(
-    answered: &Answered,
+    answered: &VerifiedAnswer,
     all: Option<usize>,
     ending: &str,
     catalogue: &[Entry],
@@ -119,9 +119,7 @@ pub(super) fn finish(
 ) -> anyhow::Result<Finished> {
     let job = &answered.job;
     let AnswerContent::Analysis(outcome) = &answered.content else {
-        anyhow::bail!(
-            "{job} is an SQL query: `aggregator query --job {job}` shows its answer"
-        );
+        anyhow::bail!("{job} is an SQL query: `aggregator query --job {job}` shows its answer");
     };
     let mut report = report(outcome).map_err(|error| {
         anyhow::anyhow!(
@@ -134,8 +132,11 @@ pub(super) fn finish(
         || "No noise was added.".to_owned(),
         |cost| format!("Cost to each agency: {cost}."),
     );
-    let footer =
-        format!("{}.{} {privacy} {ending}", answered.agencies(all), answered.rows_of_persons());
+    let footer = format!(
+        "{}.{} {privacy} {ending}",
+        answered.describe_agencies(all),
+        answered.describe_person_limit()
+    );
     Ok(Finished {
         report,
         agencies: answered.spec().agencies.clone(),

@@ -14,18 +14,18 @@ use clap::ValueEnum;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
-    AnswerContent, Answered, Inquiry, Noise, USUAL_NOISE, mixed_units,
+    AnswerContent, DEFAULT_NOISE, Noise, PreparedQuery, VerifiedAnswer, mixed_units,
 };
 use tributary_job::query::Person;
 use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_sql::report::{self, Report};
-use tributary_sql::{Question, show};
+use tributary_sql::{ParsedQuery, show};
 use tributary_statistics::{Outcome, OutputFormat};
 use tributary_wire::Text;
-use tributary_wire::control::Wanted;
+use tributary_wire::control::CatalogueSearch;
 
 pub(crate) use self::analysis::RemoteAnalysis;
-use self::ask::Received;
+use self::ask::QueryOutcome;
 use crate::client::Client;
 use crate::target::TargetArgs;
 
@@ -49,7 +49,7 @@ pub struct Query {
     format: AnswerFormat,
     /// Noise multiplier: the noise relative to the effect of one row. Doubling it reduces the privacy cost to a
     /// quarter.
-    #[arg(long, value_name = "Z", default_value_t = USUAL_NOISE)]
+    #[arg(long, value_name = "Z", default_value_t = DEFAULT_NOISE)]
     noise: f64,
     /// Choose the noise so that a count is accurate to this many rows with 95 % probability.
     #[arg(long, value_name = "ROWS", conflicts_with = "noise")]
@@ -98,85 +98,91 @@ impl Query {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let started = Instant::now();
         let mut client = self.target.open().await?;
-        let at = self.target.option();
+        let target_option = self.target.to_cli_option();
         if let Some(job) = &self.job {
-            let answered = ask::come_back(&mut client, &at, job).await?;
-            let entries = find(&mut client, &answered.spec().dataset).await?;
-            return self.show(&answered, None, &format!("{job}, {}.", answered.day()), &entries);
+            let verified = ask::await_answer(&mut client, &target_option, job).await?;
+            let entries = find_entries(&mut client, &verified.spec().dataset).await?;
+            return self.show(&verified, None, &format!("{job}, {}.", verified.day()), &entries);
         }
-        let (inquiry, entries) = self.inquire(&mut client).await?;
-        inquiry.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
-        let there = inquiry.there();
+        let (prepared, entries) = self.prepare_query(&mut client).await?;
+        prepared.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
+        let connected = prepared.connected_agencies();
         if self.plan {
-            let forecast = inquiry.forecast(&there)?;
-            ask::tell(&inquiry, &there, &mut BTreeSet::new());
-            ask::warn_of_few(there.len());
-            warn(&mixed_units(&inquiry.job(&there)?, &entries));
+            let forecast = prepared.forecast(&connected)?;
+            ask::report_omitted_agencies(&prepared, &connected, &mut BTreeSet::new());
+            ask::warn_of_few_agencies(connected.len());
+            warn(&mixed_units(&prepared.job(&connected)?, &entries));
             match self.format {
                 AnswerFormat::Report => println!("{}", report::forecast(&forecast)),
                 _ => print!("{}", show::forecast(&forecast)),
             }
             return Ok(());
         }
-        let received = ask::ask(&mut client, &at, inquiry, self.again).await?;
-        let Received { answered, is_stored, all } = received;
-        let job = &answered.job;
+        let received = ask::run_query(&mut client, &target_option, prepared, self.again).await?;
+        let QueryOutcome { answered: verified, is_stored, agency_count: all } = received;
+        let job = &verified.job;
         let end = match is_stored {
             true => {
-                let day = answered.day();
+                let day = verified.day();
                 format!(
                     "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
                 )
             }
             false => format!("{job}, {:.1} s.", started.elapsed().as_secs_f64()),
         };
-        self.show(&answered, Some(all), &end, &entries)
+        self.show(&verified, Some(all), &end, &entries)
     }
 
     /// Parses the query and selects the agencies that can answer it. Also returns the table's catalogue entries.
-    async fn inquire(&self, client: &mut Client) -> anyhow::Result<(Inquiry, Vec<Entry>)> {
+    async fn prepare_query(
+        &self,
+        client: &mut Client,
+    ) -> anyhow::Result<(PreparedQuery, Vec<Entry>)> {
         let noise = match self.within {
             Some(rows) => Noise::within(rows).map_err(|problem| anyhow!("--within: {problem}"))?,
             None => {
                 Noise::multiplier(self.noise).map_err(|problem| anyhow!("--noise: {problem}"))?
             }
         };
-        let question = Question::parse(self.sql.as_deref().unwrap_or_default())?;
-        let entries = find_current(client, question.table()).await?;
+        let question = ParsedQuery::parse(self.sql.as_deref().unwrap_or_default())?;
+        let entries = find_current_entries(client, question.table()).await?;
         let records = self.records_per_person;
         let person = self.person.clone().map(|column| Person { column, records });
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
         let request = QueryRequest { question: &question, noise, person, study, project };
-        let inquiry = driver::inquire(&mut ask::Backend::new(client), request, &entries).await?;
-        Ok((inquiry, entries))
+        let prepared =
+            driver::prepare_query(&mut ask::Backend::new(client), request, &entries).await?;
+        Ok((prepared, entries))
     }
 
     /// Prints an answer and a summary line with the contributing agencies, the cost and the suffix `end`. `all` is the
     /// number of agencies that have the table, and `catalogue` has the queried agencies' cards.
     fn show(
         &self,
-        answered: &Answered,
+        verified: &VerifiedAnswer,
         all: Option<usize>,
         end: &str,
         catalogue: &[Entry],
     ) -> anyhow::Result<()> {
-        let AnswerContent::Table(answer) = &answered.content else {
+        let AnswerContent::Table(answer) = &verified.content else {
             let format = match self.format {
                 AnswerFormat::Table => OutputFormat::Table,
                 AnswerFormat::Csv => OutputFormat::Csv,
                 AnswerFormat::Json | AnswerFormat::Report => OutputFormat::Json,
             };
-            return analysis::finish(answered, all, end, catalogue, Outcome::report)?
+            return analysis::finish(verified, all, end, catalogue, Outcome::report)?
                 .print(format, None);
         };
-        let (agencies, cost) = (answered.agencies(all), answered.cost()?);
+        let (agencies, cost) = (verified.describe_agencies(all), verified.cost()?);
         let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
-        let line = format!("{agencies}.{}{cost} {end}", answered.rows_of_persons());
-        match answered.failed_attempts() {
+        let line = format!("{agencies}.{}{cost} {end}", verified.describe_person_limit());
+        match verified.failed_attempts() {
             0 => {}
-            failed => eprintln!("note: it took {} attempts, each costing at most this much", failed + 1),
+            failed => {
+                eprintln!("note: it took {} attempts, each costing at most this much", failed + 1)
+            }
         }
-        let warnings = mixed_units(answered.spec(), catalogue);
+        let warnings = mixed_units(verified.spec(), catalogue);
         warn(&warnings);
         match self.format {
             AnswerFormat::Table => println!("{}{line}", show::table(answer)),
@@ -185,9 +191,9 @@ impl Query {
             AnswerFormat::Report => {
                 let report = Report {
                     answer,
-                    cost: answered.cost()?,
-                    agencies: answered.survivor_count(),
-                    job: Some(&answered.job),
+                    cost: verified.cost()?,
+                    agencies: verified.survivor_count(),
+                    job: Some(&verified.job),
                     warnings: &warnings,
                 };
                 println!("{}", report.to_json());
@@ -200,9 +206,10 @@ impl Query {
     }
 }
 
-/// As [`find`], but if no service is running, no agency counts as disconnected, because the stored sessions are stale.
-async fn find_current(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
-    let mut entries = find(client, table).await?;
+/// As [`find_entries`], but if no service is running, no agency counts as disconnected, because the stored sessions are
+/// stale.
+async fn find_current_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
+    let mut entries = find_entries(client, table).await?;
     if !client.is_served()? {
         entries.iter_mut().for_each(|entry| entry.report.away = false);
     }
@@ -210,13 +217,13 @@ async fn find_current(client: &mut Client, table: &str) -> anyhow::Result<Vec<En
 }
 
 /// Returns the catalogue entries that match a table's name.
-async fn find(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
-    let entries = client.find(Wanted::Words(Text::clipped(table))).await?;
+async fn find_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<Entry>> {
+    let entries = client.find_datasets(CatalogueSearch::Words(Text::clipped(table))).await?;
     if entries.iter().any(|entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table)) {
         return Ok(entries);
     }
     // Return all datasets, so that the error can suggest a similar name.
-    client.find(Wanted::Words(Text::default())).await
+    client.find_datasets(CatalogueSearch::Words(Text::default())).await
 }
 
 fn warn(warnings: &[String]) {

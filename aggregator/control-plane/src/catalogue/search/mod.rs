@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
 
-use self::words::{found_by, is_found, singular, wanted};
+use self::words::{index_terms, matches_term, search_terms, singular};
 use super::Entry;
 
 /// The weights of a match, by the field in which it occurs.
-const TITLE: u32 = 8;
-const KEYWORD: u32 = 4;
-const COLUMN: u32 = 2;
-const TEXT: u32 = 1;
+const TITLE_WEIGHT: u32 = 8;
+const KEYWORD_WEIGHT: u32 = 4;
+const COLUMN_WEIGHT: u32 = 2;
+const TEXT_WEIGHT: u32 = 1;
 
 /// An inverted index from each word to the positions of the entries that contain it, with its weight in each.
 #[derive(Debug, Default)]
@@ -23,52 +23,53 @@ struct Index(BTreeMap<String, BTreeMap<usize, u32>>);
 
 /// Returns the entries that contain all search words, best first. A word also matches as a prefix. An empty search
 /// returns all entries in their original order.
-pub fn sorted(entries: Vec<Entry>, words: &str) -> Vec<Entry> {
-    let Some(scores) = Index::of(&entries).scores(words) else { return entries };
+pub fn rank_entries(entries: Vec<Entry>, words: &str) -> Vec<Entry> {
+    let Some(scores) = Index::from_entries(&entries).scores(words) else { return entries };
     let mut found: Vec<(u32, usize, Entry)> = entries
         .into_iter()
         .enumerate()
-        .filter_map(|(place, entry)| Some((*scores.get(&place)?, place, entry)))
+        .filter_map(|(position, entry)| Some((*scores.get(&position)?, position, entry)))
         .collect();
-    found.sort_by_key(|(score, place, _)| (Reverse(*score), *place));
+    found.sort_by_key(|(score, position, _)| (Reverse(*score), *position));
     found.into_iter().map(|(.., entry)| entry).collect()
 }
 
 /// Columns of a card that have one of these words, by name.
-pub fn columns<'a>(card: &'a DatasetCard, words: &str) -> Vec<(&'a str, &'a ColumnCard)> {
-    let wanted = wanted(words);
-    let has =
-        |text: &str| found_by(text).iter().any(|by| wanted.iter().any(|word| is_found(by, word)));
+pub fn matching_columns<'a>(card: &'a DatasetCard, words: &str) -> Vec<(&'a str, &'a ColumnCard)> {
+    let wanted = search_terms(words);
+    let has = |text: &str| {
+        index_terms(text).iter().any(|term| wanted.iter().any(|word| matches_term(term, word)))
+    };
     let visible = card.columns.iter().filter(|(_, column)| !column.hidden);
     let found = visible.filter(|(name, column)| has(name) || has(&column.about));
     found.map(|(name, column)| (name.as_str(), column)).collect()
 }
 
 impl Index {
-    fn of(entries: &[Entry]) -> Self {
+    fn from_entries(entries: &[Entry]) -> Self {
         let mut index = Self::default();
-        for (place, entry) in entries.iter().enumerate() {
-            index.add(place, TITLE, entry.report.dataset.as_str());
-            index.add(place, KEYWORD, entry.report.agency.as_str());
+        for (position, entry) in entries.iter().enumerate() {
+            index.add(position, TITLE_WEIGHT, entry.report.dataset.as_str());
+            index.add(position, KEYWORD_WEIGHT, entry.report.agency.as_str());
             let Some(card) = &entry.card else { continue };
-            index.add(place, TITLE, &card.title);
-            card.keywords.iter().for_each(|keyword| index.add(place, KEYWORD, keyword));
+            index.add(position, TITLE_WEIGHT, &card.title);
+            card.keywords.iter().for_each(|keyword| index.add(position, KEYWORD_WEIGHT, keyword));
             for (name, column) in card.columns.iter().filter(|(_, column)| !column.hidden) {
-                index.add(place, COLUMN, name);
-                index.add(place, COLUMN, &column.about);
+                index.add(position, COLUMN_WEIGHT, name);
+                index.add(position, COLUMN_WEIGHT, &column.about);
                 let values = column.category.iter().flat_map(|category| &category.values);
-                values.for_each(|value| index.add(place, TEXT, value));
+                values.for_each(|value| index.add(position, TEXT_WEIGHT, value));
             }
             for text in [&card.description, &card.collected, &card.changed, &card.limits] {
-                index.add(place, TEXT, text);
+                index.add(position, TEXT_WEIGHT, text);
             }
         }
         index
     }
 
-    fn add(&mut self, place: usize, weight: u32, text: &str) {
-        for word in found_by(text) {
-            let known = self.0.entry(word).or_default().entry(place).or_default();
+    fn add(&mut self, position: usize, weight: u32, text: &str) {
+        for word in index_terms(text) {
+            let known = self.0.entry(word).or_default().entry(position).or_default();
             *known = weight.max(*known);
         }
     }
@@ -76,13 +77,13 @@ impl Index {
     /// Returns the score of each entry that contains all words, by position, or `None` for an empty search.
     fn scores(&self, words: &str) -> Option<BTreeMap<usize, u32>> {
         let mut all: Option<BTreeMap<usize, u32>> = None;
-        for word in wanted(words) {
+        for word in search_terms(words) {
             let mut best: BTreeMap<usize, u32> = BTreeMap::new();
             let one = singular(&word).and_then(|one| self.0.get_key_value(&one));
             let known = self.0.range(word.clone()..);
-            for (_, places) in known.take_while(|(by, _)| by.starts_with(&word)).chain(one) {
-                for (place, weight) in places {
-                    let known = best.entry(*place).or_default();
+            for (_, positions) in known.take_while(|(term, _)| term.starts_with(&word)).chain(one) {
+                for (position, weight) in positions {
+                    let known = best.entry(*position).or_default();
                     *known = (*weight).max(*known);
                 }
             }
@@ -90,7 +91,7 @@ impl Index {
                 None => best,
                 Some(before) => before
                     .into_iter()
-                    .filter_map(|(place, score)| Some((place, score + best.get(&place)?)))
+                    .filter_map(|(position, score)| Some((position, score + best.get(&position)?)))
                     .collect(),
             });
         }

@@ -4,13 +4,13 @@
 use tributary_value::matching::unaccented;
 
 /// Splits a search into normalised terms.
-pub fn wanted(text: &str) -> Vec<String> {
+pub fn search_terms(text: &str) -> Vec<String> {
     tokens(&unaccented(text)).map(str::to_owned).collect()
 }
 
 /// Returns the index terms of a text: its words, their singulars, and letters and digits both split and joined, so that
 /// COVID-19, COVID 19 and COVID19 match each other.
-pub fn found_by(text: &str) -> Vec<String> {
+pub fn index_terms(text: &str) -> Vec<String> {
     let text = unaccented(text);
     let (mut all, mut before) = (Vec::new(), "");
     for word in text.split_whitespace() {
@@ -34,8 +34,8 @@ pub fn found_by(text: &str) -> Vec<String> {
 }
 
 /// Whether an index term starts with the search term or equals its singular.
-pub fn is_found(by: &str, wanted: &str) -> bool {
-    by.starts_with(wanted) || singular(wanted).is_some_and(|one| by == one)
+pub fn matches_term(term: &str, wanted: &str) -> bool {
+    term.starts_with(wanted) || singular(wanted).is_some_and(|one| term == one)
 }
 
 /// Splits a text into runs of letters and digits.
@@ -49,8 +49,8 @@ pub fn singular(word: &str) -> Option<String> {
     if let Some(stem) = stem("ies") {
         return Some(format!("{stem}y"));
     }
-    let hisses = ["ss", "sh", "ch", "x", "z"];
-    if let Some(stem) = stem("es").filter(|stem| hisses.iter().any(|end| stem.ends_with(end))) {
+    let sibilants = ["ss", "sh", "ch", "x", "z"];
+    if let Some(stem) = stem("es").filter(|stem| sibilants.iter().any(|end| stem.ends_with(end))) {
         return Some(stem.to_owned());
     }
     stem("s").filter(|stem| !stem.ends_with(['s', 'u', 'i'])).map(str::to_owned)
@@ -61,8 +61,8 @@ mod tests {
     use super::*;
 
     fn finds(words: &str, text: &str) -> bool {
-        let by = found_by(text);
-        wanted(words).iter().all(|word| by.iter().any(|by| is_found(by, word)))
+        let term = index_terms(text);
+        search_terms(words).iter().all(|word| term.iter().any(|term| matches_term(term, word)))
     }
 
     #[test]

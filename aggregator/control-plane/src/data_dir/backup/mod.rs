@@ -11,7 +11,7 @@ mod chain;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use tributary_daemon::data_dir::archive::{self, Contents, Part, Rule, StagingFolder};
+use tributary_daemon::data_dir::archive::{self, BackupPart, Contents, RestoreRule, StagingFolder};
 use tributary_model_files::provenance::sha256;
 use tributary_store::{BackupIndex, Store};
 
@@ -26,7 +26,7 @@ const NEXT_KEY: &str = "ca-next-key.pem";
 
 /// A backup that was made.
 #[derive(Debug)]
-pub struct Created {
+pub struct CreatedBackup {
     /// The files in the backup.
     pub contents: Contents,
     /// The index of the state that the backup restores.
@@ -38,27 +38,30 @@ pub struct Created {
 }
 
 /// Whether a backup was made while the certificate authority was being replaced.
-pub fn is_of_rotation(contents: &Contents) -> bool {
+pub fn was_made_during_rotation(contents: &Contents) -> bool {
     contents.files.contains_key(NEXT_AUTHORITY)
 }
 
 /// Lists a backup's files in restore order. The authority's key is last, because its presence marks the directory as
 /// complete.
-fn parts(dir: &DataDir, is_rotating: bool) -> Vec<Part> {
-    let part = |name, rule, secret| Part { name, path: dir.path().join(name), rule, secret };
+fn parts(dir: &DataDir, is_rotating: bool) -> Vec<BackupPart> {
+    let part = |name, rule, secret| BackupPart { name, path: dir.path().join(name), rule, secret };
     let mut parts = vec![
-        part(STATE, Rule::Absent, false),
+        part(STATE, RestoreRule::MustBeAbsent, false),
         // The operator's configuration wins over an older one.
-        part(crate::config::FILE, Rule::Wins, false),
-        part("ca.pem", Rule::Same, false),
+        part(crate::config::FILE, RestoreRule::KeepExisting, false),
+        part("ca.pem", RestoreRule::MustMatch, false),
         // The release key is created for the first release, so an existing one has signed releases and must be kept.
-        part("release-key.pem", Rule::Wins, true),
-        part("signing-key.hex", Rule::Same, true),
+        part("release-key.pem", RestoreRule::KeepExisting, true),
+        part("signing-key.hex", RestoreRule::MustMatch, true),
     ];
     if is_rotating {
-        parts.extend([part(NEXT_AUTHORITY, Rule::Same, false), part(NEXT_KEY, Rule::Same, true)]);
+        parts.extend([
+            part(NEXT_AUTHORITY, RestoreRule::MustMatch, false),
+            part(NEXT_KEY, RestoreRule::MustMatch, true),
+        ]);
     }
-    parts.push(part("ca-key.pem", Rule::Same, true));
+    parts.push(part("ca-key.pem", RestoreRule::MustMatch, true));
     parts
 }
 
@@ -72,8 +75,8 @@ pub async fn create(
     (out, base): (&Path, Option<&Path>),
     keys: bool,
     now: i64,
-) -> anyhow::Result<Created> {
-    let work = StagingFolder::beside(out)?;
+) -> anyhow::Result<CreatedBackup> {
+    let work = StagingFolder::create_beside(out)?;
     let (base, mut why_full) = match base.map(chain::choose_base).transpose()? {
         Some(Ok(base)) => (Some(base), None),
         Some(Err(why)) => (None, Some(why)),
@@ -83,7 +86,7 @@ pub async fn create(
     let store = dir.store().await?;
     let index = store.snapshot_since(&copy, base.as_ref().map(|(_, index)| index)).await;
     store.close().await;
-    let is_elsewhere = store.is_shared() || store.objects_place().is_some();
+    let is_elsewhere = store.is_shared() || store.objects_location().is_some();
     let guess = if is_elsewhere { "" } else { "; is the disk full?" };
     let index =
         index.with_context(|| format!("copying the state to {}{guess}", work.path().display()))?;
@@ -99,7 +102,8 @@ pub async fn create(
         }
         Some((base, _)) => {
             let base = base.path().display();
-            why_full = Some(format!("{base} predates an upgrade, or belongs to a different history"));
+            why_full =
+                Some(format!("{base} predates an upgrade, or belongs to a different history"));
             None
         }
         None => None,
@@ -107,10 +111,10 @@ pub async fn create(
     for (name, json) in extra {
         let path = work.path().join(name);
         std::fs::write(&path, json).with_context(|| format!("writing {}", path.display()))?;
-        parts.push(Part { name, path, rule: Rule::Same, secret: false });
+        parts.push(BackupPart { name, path, rule: RestoreRule::MustMatch, secret: false });
     }
     let contents = work.finish(out, &parts, &copy, (keys, now))?;
-    Ok(Created { contents, index, base, why_full })
+    Ok(CreatedBackup { contents, index, base, why_full })
 }
 
 /// Checks every hash of a backup and of its bases. Returns them, the full backup first.
@@ -137,7 +141,7 @@ pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow:
     let is_new = !dir.path().exists();
     tributary_files::create_folder(dir.path())?;
     let restored = async {
-        let scratch = StagingFolder::beside(&dir.database())?;
+        let scratch = StagingFolder::create_beside(&dir.database())?;
         let state = chain::merge(&chain, scratch.path()).await?;
         Ok(archive::restore_with_state(file, dir.path(), &parts, keys, Some(&state))?)
     };
@@ -150,7 +154,7 @@ pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow:
 }
 
 /// A directory that has finished the rotation during which the backup was made keeps its authority.
-fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<Part> {
+fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<BackupPart> {
     let present = std::fs::read(dir.path().join("ca.pem")).ok().map(|pem| sha256(&pem));
     let next = contents.files.get(NEXT_AUTHORITY).map(|item| &item.sha256);
     if next.is_none() || next != present.as_ref() || !dir.ca_key().exists() {
@@ -166,7 +170,7 @@ fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<Part> {
 ///
 /// # Errors
 /// If that database is not empty, or as [`DataDir::copy_state`].
-pub async fn pass_on(dir: &DataDir) -> anyhow::Result<()> {
+pub async fn move_to_database_server(dir: &DataDir) -> anyhow::Result<()> {
     let settings = dir.store_settings()?;
     if settings.database.is_none() {
         return Ok(());
@@ -181,9 +185,9 @@ pub async fn pass_on(dir: &DataDir) -> anyhow::Result<()> {
         }
     }
     let settings = dir.config_file();
-    copied
-        .map(drop)
-        .with_context(|| format!("restoring to the location set by [store] in {}", settings.display()))
+    copied.map(drop).with_context(|| {
+        format!("restoring to the location set by [store] in {}", settings.display())
+    })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::fs;
 use super::*;
 
 async fn service(path: &Path) -> DataDir {
-    let dir = DataDir::at(path);
+    let dir = DataDir::new_unchecked(path);
     fs::create_dir_all(path).unwrap();
     for part in parts(&dir, false).iter().filter(|part| part.name != "aggregator.db") {
         tributary_files::save(&part.path, part.name.as_bytes(), part.secret).unwrap();
@@ -32,7 +32,7 @@ async fn a_backup_comes_back_and_nothing_is_overwritten() {
     );
     // The directory itself still has its database.
     assert!(restore(&file, &dir, None).await.unwrap_err().to_string().contains("move that file"));
-    let new = DataDir::at(&root.path().join("new"));
+    let new = DataDir::new_unchecked(&root.path().join("new"));
     assert_eq!(restore(&file, &new, None).await.unwrap(), made);
     assert_eq!(jobs(&new).await, 1);
     assert_eq!(*tributary_files::read_secret(&new.ca_key()).unwrap(), "ca-key.pem");
@@ -46,7 +46,7 @@ async fn without_keys_they_have_to_come_from_elsewhere() {
     let file = root.path().join("b.tar");
     create(&dir, (&file, None), false, 7).await.unwrap();
     assert!(!fs::read(&file).unwrap().windows(10).any(|w| w == b"ca-key.pem"));
-    let new = DataDir::at(&root.path().join("new"));
+    let new = DataDir::new_unchecked(&root.path().join("new"));
     let error = restore(&file, &new, None).await.unwrap_err().to_string();
     assert!(error.contains("--keys") && !new.path().exists(), "{error}");
     restore(&file, &new, Some(dir.path())).await.unwrap();
@@ -71,14 +71,14 @@ async fn a_damaged_backup_changes_nothing() {
     flipped[at] ^= 1;
     for bad in [&flipped[..], &good[..good.len() / 2], b"no archive", b""] {
         fs::write(&file, bad).unwrap();
-        let new = DataDir::at(&root.path().join("new"));
+        let new = DataDir::new_unchecked(&root.path().join("new"));
         let error = format!("{:#}", restore(&file, &new, None).await.unwrap_err());
         assert!(error.contains("damaged") && !new.path().exists(), "{error}");
     }
 }
 
 /// Submits a job and backs up into `folder`, on the newest backup there.
-async fn next_backup(dir: &DataDir, folder: &Path, number: i64) -> Created {
+async fn next_backup(dir: &DataDir, folder: &Path, number: i64) -> CreatedBackup {
     let store = dir.store().await.unwrap();
     store.submit(&format!("j{number}"), "n", "spec", "local", 5, None).await.unwrap();
     store.close().await;
@@ -101,14 +101,14 @@ async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_contin
     fs::rename(at("moved/1.tar"), at("moved/renamed")).unwrap();
     assert_eq!(verify(&at("moved/3.tar")).unwrap().len(), 3);
     for (name, count) in [("2", 3), ("3", 4)] {
-        let new = DataDir::at(&at(name));
+        let new = DataDir::new_unchecked(&at(name));
         restore(&at(&format!("moved/{name}.tar")), &new, None).await.unwrap();
         assert_eq!(jobs(&new).await, count);
     }
     let error = restore(&at("moved/3.tar"), &dir, None).await.unwrap_err().to_string();
     assert!(error.contains("move that file"), "{error}");
 
-    let (good, new) = (fs::read(at("moved/2.tar")).unwrap(), DataDir::at(&at("new")));
+    let (good, new) = (fs::read(at("moved/2.tar")).unwrap(), DataDir::new_unchecked(&at("new")));
     let mut flipped = good.clone();
     flipped[good.len() / 2] ^= 1;
     for bad in [&flipped[..], &good[..good.len() / 2]] {
@@ -154,15 +154,16 @@ async fn a_backup_during_a_rotation_restores_both_authorities_unless_the_rotatio
     let next = authorities::rotate(&dir, "test", now).unwrap();
     create(&dir, (&at("keys.tar"), None), true, 7).await.unwrap();
     let without = create(&dir, (&at("plain.tar"), None), false, 7).await.unwrap().contents;
-    assert!(is_of_rotation(&without) && !without.files.contains_key(NEXT_KEY));
-    let error = restore(&at("plain.tar"), &DataDir::at(&at("none")), None).await.unwrap_err();
+    assert!(was_made_during_rotation(&without) && !without.files.contains_key(NEXT_KEY));
+    let error =
+        restore(&at("plain.tar"), &DataDir::new_unchecked(&at("none")), None).await.unwrap_err();
     assert!(error.to_string().contains(NEXT_KEY), "{error}");
     let loaded = |dir: &DataDir| {
         let found = Authorities::load(dir).unwrap();
         (found.serving().fingerprint(), found.issuing().fingerprint())
     };
     for (name, keys) in [("keys", None), ("plain", Some(dir.path()))] {
-        let new = DataDir::at(&at(name));
+        let new = DataDir::new_unchecked(&at(name));
         restore(&at(&format!("{name}.tar")), &new, keys).await.unwrap();
         assert_eq!(loaded(&new), (first, next));
     }

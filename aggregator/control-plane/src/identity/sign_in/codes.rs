@@ -15,11 +15,11 @@ use super::Secret;
 use crate::unix_now;
 
 /// The page where a code is typed.
-pub const PAGE: &str = "/connect";
+pub const PAGE_PATH: &str = "/connect";
 /// The endpoint that issues a code. It takes a form with the field `machine`.
-pub const BEGIN: &str = "/connect/begin";
+pub const BEGIN_PATH: &str = "/connect/begin";
 /// The endpoint that a command polls for the decision. It takes a form with the field `secret`.
-pub const ANSWER: &str = "/connect/answer";
+pub const POLL_PATH: &str = "/connect/answer";
 
 /// Validity of a code, in seconds.
 pub const VALID_SECONDS: u32 = 600;
@@ -33,17 +33,17 @@ const LETTERS: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
 const LENGTH: usize = 8;
 
 /// Maximum length of a command's description of its machine.
-const MACHINE_CHARS: usize = 100;
+const MAX_MACHINE_CHARS: usize = 100;
 
 /// Delay before each code is issued. Unauthenticated clients can request codes, and each is a row in the store that
 /// rounds also use. Issuing them one at a time bounds the rows to 6,000 per process, and a flood never evicts another
 /// user's code.
 const PAUSE: Duration = Duration::from_millis(100);
-static BEGINNING: Semaphore = Semaphore::const_new(1);
+static ISSUING: Semaphore = Semaphore::const_new(1);
 
 /// The response that starts the device flow.
 #[derive(Serialize, Deserialize)]
-pub struct Begun {
+pub struct DeviceAuthorisation {
     /// The secret with which the command polls.
     pub secret: String,
     /// The code that the command displays.
@@ -55,7 +55,7 @@ pub struct Begun {
 /// The response to a poll.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "lowercase")]
-pub enum Answer {
+pub enum PollResponse {
     /// No user has decided yet.
     Waiting,
     /// A user denied the request.
@@ -77,7 +77,7 @@ pub struct Code(String);
 
 impl Code {
     /// Parses a typed code, ignoring case, whitespace and hyphens.
-    pub fn read(typed: &str) -> Option<Self> {
+    pub fn parse(typed: &str) -> Option<Self> {
         let letters = typed.chars().filter(|c| !c.is_whitespace() && *c != '-');
         let mut code: String = letters.map(|c| c.to_ascii_uppercase()).collect();
         if code.len() != LENGTH || !code.bytes().all(|letter| LETTERS.contains(&letter)) {
@@ -94,11 +94,11 @@ impl Code {
 
     /// Returns the hash under which the code is stored.
     pub fn hash(&self) -> [u8; 32] {
-        Secret::of(self.0.as_str()).hash("code")
+        Secret::new(self.0.as_str()).hash("code")
     }
 
     /// Derives the code from a command's secret. Using 128 bits makes the modulo bias negligible.
-    fn of(secret: &Secret) -> Self {
+    fn from_secret(secret: &Secret) -> Self {
         let hash = secret.hash("letters");
         let mut rest =
             hash.iter().take(16).fold(0, |all: u128, byte| (all << 8) | u128::from(*byte));
@@ -116,20 +116,20 @@ impl Code {
 ///
 /// # Errors
 /// From the store, or if there is no randomness.
-pub async fn begin(store: &Store, machine: &str) -> anyhow::Result<Begun> {
-    let _turn = BEGINNING.acquire().await?;
+pub async fn issue_code(store: &Store, machine: &str) -> anyhow::Result<DeviceAuthorisation> {
+    let _permit = ISSUING.acquire().await?;
     // Sleep first, so that a client cannot skip the delay by disconnecting.
     tokio::time::sleep(PAUSE).await;
     let plain = |c: char| if c == ' ' || c.is_ascii_graphic() { c } else { '?' };
-    let machine = machine.chars().take(MACHINE_CHARS).map(plain).collect();
+    let machine = machine.chars().take(MAX_MACHINE_CHARS).map(plain).collect();
     let command = WaitingCommand { machine, begun_at: unix_now() };
     let expires_at = command.begun_at + i64::from(VALID_SECONDS);
     loop {
-        let secret = Secret::draw().map_err(anyhow::Error::msg)?;
-        let (code, hash) = (Code::of(&secret), secret.hash("command"));
+        let secret = Secret::generate().map_err(anyhow::Error::msg)?;
+        let (code, hash) = (Code::from_secret(&secret), secret.hash("command"));
         if store.put_code(&hash, &code.hash(), &command, expires_at).await? {
             let secret = secret.reveal().to_owned();
-            return Ok(Begun { secret, code: code.0, valid_seconds: VALID_SECONDS });
+            return Ok(DeviceAuthorisation { secret, code: code.0, valid_seconds: VALID_SECONDS });
         }
     }
 }
@@ -139,25 +139,25 @@ pub async fn begin(store: &Store, machine: &str) -> anyhow::Result<Begun> {
 ///
 /// # Errors
 /// From the store, or if no token can be made.
-pub async fn answer(
+pub async fn answer_poll(
     store: &Store,
     secret: &Secret,
     aggregator: &str,
     authority: Fingerprint,
-) -> anyhow::Result<Answer> {
+) -> anyhow::Result<PollResponse> {
     let (hash, now) = (secret.hash("command"), unix_now());
     let member: Member = match store.code_answer(&hash, now).await? {
-        CodeAnswer::Waiting => return Ok(Answer::Waiting),
-        CodeAnswer::Denied => return Ok(Answer::Denied),
-        CodeAnswer::Over => return Ok(Answer::Over),
+        CodeAnswer::Waiting => return Ok(PollResponse::Waiting),
+        CodeAnswer::Denied => return Ok(PollResponse::Denied),
+        CodeAnswer::Over => return Ok(PollResponse::Over),
         CodeAnswer::Allowed(member) => member.parse()?,
     };
     let expires = SystemTime::now() + Duration::from_secs(TOKEN_SECONDS.into());
     let token = EnrolmentToken::new(member, authority, expires)?;
     if !store.put_code_token(&hash, &token.secret_hash(), now + i64::from(TOKEN_SECONDS)).await? {
-        return Ok(Answer::Over);
+        return Ok(PollResponse::Over);
     }
-    Ok(Answer::Allowed { token: token.to_string(), aggregator: aggregator.to_owned() })
+    Ok(PollResponse::Allowed { token: token.to_string(), aggregator: aggregator.to_owned() })
 }
 
 /// Returns the latest expiry of a certificate issued for this token, or `None` if the token is not from the device
@@ -169,7 +169,7 @@ pub async fn allowed_until(
     store: &Store,
     token: &EnrolmentToken,
 ) -> Result<Option<SystemTime>, StoreError> {
-    let until = store.code_token_allows(&token.secret_hash(), unix_now()).await?;
+    let until = store.code_certificate_expiry(&token.secret_hash(), unix_now()).await?;
     Ok(until.map(|at| SystemTime::UNIX_EPOCH + Duration::from_secs(at.try_into().unwrap_or(0))))
 }
 
@@ -179,12 +179,12 @@ mod tests {
 
     #[test]
     fn a_code_is_read_however_it_is_typed() {
-        let code = Code::of(&Secret::draw().unwrap());
-        assert_eq!(Code::read(code.as_str()).as_ref(), Some(&code));
-        assert_ne!(code, Code::of(&Secret::draw().unwrap()));
-        assert_eq!(Code::read(" bcdf ghjk\n").unwrap().as_str(), "BCDF-GHJK");
+        let code = Code::from_secret(&Secret::generate().unwrap());
+        assert_eq!(Code::parse(code.as_str()).as_ref(), Some(&code));
+        assert_ne!(code, Code::from_secret(&Secret::generate().unwrap()));
+        assert_eq!(Code::parse(" bcdf ghjk\n").unwrap().as_str(), "BCDF-GHJK");
         for wrong in ["", "BCDF-GHJ", "BCDF-GHJKL", "BCDF-GHJA", "BCDäGHJ"] {
-            assert_eq!(Code::read(wrong), None, "{wrong}");
+            assert_eq!(Code::parse(wrong), None, "{wrong}");
         }
     }
 }

@@ -14,7 +14,7 @@ use tributary_store::Store;
 
 use crate::config::{Config, SignInConfig};
 
-pub use tributary_daemon::sign_in::{BACK, Claims, Refusal, Secret, bounds};
+pub use tributary_daemon::sign_in::{BACK, Claims, Refusal, Secret, limits};
 
 /// The client of the provider, with the aggregator's rules about roles.
 pub struct SignIn {
@@ -29,7 +29,7 @@ impl SignIn {
     ///
     /// # Errors
     /// If one of the files is unusable.
-    pub fn of(config: &Config, folder: &Path) -> anyhow::Result<Option<Self>> {
+    pub fn from_config(config: &Config, folder: &Path) -> anyhow::Result<Option<Self>> {
         let (Some(settings), Some(portal)) = (&config.sign_in, &config.portal) else {
             return Ok(None);
         };

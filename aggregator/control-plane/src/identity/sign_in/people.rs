@@ -6,31 +6,31 @@
 
 use tributary_daemon::sign_in::subject_key;
 use tributary_store::Store;
-use tributary_store::access::accounts::Vouched;
+use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::access::details::PersonDetails;
 use tributary_transport::{Member, Role};
-use tributary_value::calendar::DAY;
+use tributary_value::calendar::SECONDS_PER_DAY;
 
 use super::no_access::NoAccess;
 use super::{Claims, Refusal};
-use crate::audit::{Act, Actor};
+use crate::audit::{Actor, AuditEvent};
 use crate::config::SignInConfig;
 use crate::error::OperationError;
 use crate::unix_now;
 
 /// Maximum number of characters taken from the provider's display name.
-const CALLED: usize = 24;
+const MAX_NAME_PREFIX_CHARS: usize = 24;
 
 /// Lengths of the hex suffix. A longer one is used if the name is taken.
-const DIGITS: [usize; 3] = [8, 16, 32];
+const SUFFIX_DIGITS: [usize; 3] = [8, 16, 32];
 
 /// A user who has signed in.
 #[derive(Debug)]
-pub struct Entered {
+pub struct SignedInUser {
     /// Role and name.
     pub member: Member,
     /// The reason why the operator role was withheld although a group grants it.
-    pub held_back: Option<Refusal>,
+    pub operator_refusal: Option<Refusal>,
 }
 
 /// Signs a user in, in the requested role or else in the most privileged one. Sessions and certificates of lost roles
@@ -40,13 +40,13 @@ pub struct Entered {
 ///
 /// # Errors
 /// With the reason for the refusal.
-pub async fn enter(
+pub async fn sign_in_user(
     store: &Store,
     settings: &SignInConfig,
     claims: &Claims,
     wanted: Option<Role>,
     service: &Actor,
-) -> Result<Entered, Refusal> {
+) -> Result<SignedInUser, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
     // An overlong group list leaves membership unknown: the sign-in is refused, but the user's work continues.
     let is_unlisted = has_unlisted_groups(settings, claims);
@@ -62,16 +62,16 @@ pub async fn enter(
     let groups_failure = failure.filter(|failure| claims.groups.as_ref().err() == Some(*failure));
     let chosen = match groups_failure {
         Some(failure) => Err(failure.clone()),
-        None => choose(settings, claims, &roles, wanted)
+        None => choose_role(settings, claims, &roles, wanted)
             .map_err(|refusal| failure.cloned().unwrap_or(refusal)),
     };
     let (issuer, subject) = (settings.issuer.clone(), claims.subject.clone());
     let held: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
-    let names = names(&issuer, claims);
-    let said = Vouched {
+    let names = candidate_names(&issuer, claims);
+    let assertion = ProviderClaims {
         issuer: &issuer,
         subject: &subject,
-        shown: &claims.shown,
+        display_name: &claims.display_name,
         email: &claims.email,
         groups,
         group_roles: (!is_unlisted && groups_failure.is_none()).then_some(&group_roles),
@@ -79,9 +79,9 @@ pub async fn enter(
         enters_as: chosen.as_ref().ok().map(|(role, _)| role.as_str()),
         names: &names,
     };
-    let standing = store.vouch(&said, unix_now()).await?;
+    let standing = store.record_sign_in(&assertion, unix_now()).await?;
     for member in standing.iter().flat_map(|standing| &standing.ended) {
-        service.note(store, Act::RoleEnded { member: member.clone() }).await?;
+        service.log_event(store, AuditEvent::RoleEnded { member: member.clone() }).await?;
     }
     let account = standing.as_ref().map(|standing| standing.name.clone());
     // After a failure of UserInfo the claims are incomplete, and the earlier ones stay.
@@ -97,29 +97,29 @@ pub async fn enter(
     }
     let entered = match (standing, chosen) {
         (Some(standing), _) if standing.is_revoked => Err(NoAccess::Revoked(standing.name).into()),
-        (Some(standing), Ok((role, held_back))) => {
+        (Some(standing), Ok((role, operator_refusal))) => {
             let member = format!("{role}/{}", standing.name).parse::<Member>();
-            let member = member.map_err(|error| Refusal::Here(error.to_string()))?;
-            Ok(Entered { member, held_back })
+            let member = member.map_err(|error| Refusal::Internal(error.to_string()))?;
+            Ok(SignedInUser { member, operator_refusal })
         }
         (_, chosen) => Err(chosen.err().unwrap_or_else(|| NoAccess::NoRole.into())),
     };
-    let act = match &entered {
-        Ok(Entered { member, .. }) => {
+    let event = match &entered {
+        Ok(SignedInUser { member, .. }) => {
             let giving = groups.iter().filter(|group| settings.roles.contains_key(*group));
             let (member, groups) = (member.to_string(), giving.cloned().collect());
-            Act::SignedInByProvider { member, issuer, subject, groups }
+            AuditEvent::SignedInByProvider { member, issuer, subject, groups }
         }
         Err(refusal) => {
             let (reason, now) = (refusal.to_string(), unix_now());
             let Some(account) = account else { return entered };
-            if !store.is_new_refusal((&account, &reason), now - DAY, now).await? {
+            if !store.is_new_refusal((&account, &reason), now - SECONDS_PER_DAY, now).await? {
                 return entered;
             }
-            Act::SignInRefused { issuer, subject, reason }
+            AuditEvent::SignInRefused { issuer, subject, reason }
         }
     };
-    service.note(store, act).await?;
+    service.log_event(store, event).await?;
     entered
 }
 
@@ -127,7 +127,10 @@ pub async fn enter(
 ///
 /// # Errors
 /// [`OperationError::Refused`].
-pub async fn check_free(store: &Store, member: &Member) -> Result<(), OperationError> {
+pub async fn check_not_provider_account(
+    store: &Store,
+    member: &Member,
+) -> Result<(), OperationError> {
     if !store.has_account(&member.to_string()).await? {
         return Ok(());
     }
@@ -143,7 +146,7 @@ fn has_unlisted_groups(settings: &SignInConfig, claims: &Claims) -> bool {
 }
 
 /// Selects the role. Also returns the reason if the operator role was withheld.
-fn choose(
+fn choose_role(
     settings: &SignInConfig,
     claims: &Claims,
     roles: &[Role],
@@ -160,27 +163,29 @@ fn choose(
         claims.groups.as_ref().map_err(Refusal::clone)?;
     }
     let lacking = settings.operators_need.as_ref().filter(|need| !claims.methods.contains(need));
-    let mut held_back = None;
+    let mut operator_refusal = None;
     for role in roles.iter().copied().filter(|role| wanted.is_none_or(|wanted| wanted == *role)) {
         match lacking {
             Some(need) if role == Role::Operator => {
-                held_back = Some(NoAccess::NeedsMethod(need.clone()).into());
+                operator_refusal = Some(NoAccess::NeedsMethod(need.clone()).into());
             }
-            _ => return Ok((role, held_back)),
+            _ => return Ok((role, operator_refusal)),
         }
     }
-    Err(held_back.unwrap_or_else(|| wanted.map_or(NoAccess::NoRole, NoAccess::NotThatRole).into()))
+    Err(operator_refusal
+        .unwrap_or_else(|| wanted.map_or(NoAccess::NoRole, NoAccess::NotThatRole).into()))
 }
 
 /// Returns the candidate names for a new user, shortest first.
-fn names(issuer: &str, claims: &Claims) -> Vec<String> {
-    let called = claims.shown.split('@').next().unwrap_or_default().to_ascii_lowercase();
-    let words = called.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-    let called: String = words.collect::<Vec<_>>().join("-").chars().take(CALLED).collect();
-    let called = if called.is_empty() { "person" } else { called.trim_end_matches('-') };
+fn candidate_names(issuer: &str, claims: &Claims) -> Vec<String> {
+    let prefix = claims.display_name.split('@').next().unwrap_or_default().to_ascii_lowercase();
+    let words = prefix.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let prefix: String =
+        words.collect::<Vec<_>>().join("-").chars().take(MAX_NAME_PREFIX_CHARS).collect();
+    let prefix = if prefix.is_empty() { "person" } else { prefix.trim_end_matches('-') };
     let who = [issuer.as_bytes(), claims.subject.as_bytes()];
     let digits = hex::encode(tributary_secagg::hash("tributary/account/v1", &who).0);
-    DIGITS.iter().map(|count| format!("{called}-{digits:.count$}")).collect()
+    SUFFIX_DIGITS.iter().map(|count| format!("{prefix}-{digits:.count$}")).collect()
 }
 
 #[cfg(test)]
@@ -193,11 +198,11 @@ mod tests {
     fn whatever_somebody_is_called_becomes_a_name_of_their_own() {
         let first = |issuer: &str, subject: &str, shown: &str| {
             let (subject, shown) = (subject.to_owned(), shown.to_owned());
-            let all = names(
+            let all = candidate_names(
                 issuer,
                 &Claims {
                     subject,
-                    shown,
+                    display_name: shown,
                     full_name: String::new(),
                     organisation: String::new(),
                     email: String::new(),
@@ -209,16 +214,16 @@ mod tests {
             assert!(all.iter().all(|name| PersonName::new(name.as_str()).is_ok()), "{all:?}");
             all[0].clone()
         };
-        for (shown, called) in [
+        for (shown, prefix) in [
             ("Ada.Byron@example.gov", "ada-byron"),
             ("operator/local", "operator-local"),
             ("<b>李</b> (revoked 1)", "b-b-revoked-1"),
             ("李", "person"),
-            (&"a".repeat(200), &"a".repeat(CALLED)),
+            (&"a".repeat(200), &"a".repeat(MAX_NAME_PREFIX_CHARS)),
         ] {
             let name = first("here", "1", shown);
             let (before, digits) = name.rsplit_once('-').unwrap();
-            assert_eq!((before, digits.len()), (called, 8));
+            assert_eq!((before, digits.len()), (prefix, 8));
         }
         assert_ne!(first("here", "1", "ada"), first("here", "2", "ada"));
         assert_ne!(first("here", "1", "ada"), first("there", "1", "ada"));

@@ -11,7 +11,7 @@ use tributary_store::{CertifiedState, Job, LargeValue, Store};
 
 use crate::jobs::archived::require_data;
 use crate::models::fairness::gate;
-use crate::models::published_sums::{evaluation_sums, fairness_sums, outline};
+use crate::models::published_sums::{evaluation_sums, fairness_sums, state_without_parameters};
 use crate::models::transfer::file_receiver::MODEL;
 use crate::models::transfer::file_sender::FileSender;
 use crate::models::{lineage, predecessor};
@@ -27,13 +27,14 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     require_data(job)?;
     let mut files = FileSender::new(store.clone());
     files.add(MANIFEST, manifest_text(job)?.to_owned());
-    let mut record = store.record(&job.id).await?.join("\n");
+    let mut record = store.job_log(&job.id).await?.join("\n");
     record.push('\n');
     files.add("rounds.jsonl", record);
     // Read these after the job log, so that they cover every agency in it: an agency sends its statement before it
     // takes part.
-    let sources = json_lines(&lineage::sources::said(store, &job.id).await?)?;
-    let withdrawals = json_lines(&lineage::sources::withdrawn(store, manifest_text(job)?).await?)?;
+    let sources = json_lines(&lineage::sources::load_statements(store, &job.id).await?)?;
+    let withdrawals =
+        json_lines(&lineage::sources::load_withdrawals(store, manifest_text(job)?).await?)?;
     for (name, lines) in [(SOURCES, sources), (WITHDRAWALS, withdrawals)] {
         if !lines.is_empty() {
             files.add(name, lines);
@@ -69,7 +70,7 @@ pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u3
     let hashed = model.clone();
     let hash = move || tributary_model_files::provenance::sha256(&hashed);
     let sha256 = tokio::task::spawn_blocking(hash).await?;
-    note_export(store, job, &sha256, member).await?;
+    record_export(store, job, &sha256, member).await?;
     files.add(MODEL, model);
     for (name, text) in card.files()? {
         files.add(name, text);
@@ -81,7 +82,7 @@ pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u3
 ///
 /// # Errors
 /// From the store.
-pub async fn note_export(
+pub async fn record_export(
     store: &Store,
     job: &Job,
     sha256: &str,
@@ -115,8 +116,8 @@ pub struct TrainedModel {
 /// # Errors
 /// If there is no model, the job has not ended, or the model failed its fairness gate and has no waiver.
 pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedModel> {
-    let planned = trained(job)?;
-    let groups = gate::check_leaves(store, &job.id, &planned).await?;
+    let planned = finished_training_job(job)?;
+    let groups = gate::check_exportable(store, &job.id, &planned).await?;
     let (spec, plan) = (planned.spec(), planned.plan());
     let Some(CertifiedState { bytes, certificate, .. }) = store.state(&job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
@@ -135,10 +136,10 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     };
     let mut metadata = description.to_metadata()?;
     let sums = evaluation_sums(store, &job.id, plan).await?;
-    if let Some(quality) = held_out(&sums, &state, &planned) {
+    if let Some(quality) = held_out_quality(&sums, &state, &planned) {
         metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
     }
-    let card = card_of(store, job, &planned, &state, &sums).await?.with_stated(groups);
+    let card = build_card(store, job, &planned, &state, &sums).await?.with_stated_fairness(groups);
     metadata.insert("tributary.training_rounds".into(), card.training.rounds.to_string());
     metadata.insert("tributary.choice".into(), card.training.choice.clone());
     metadata.insert("tributary.rounds".into(), state.completed.to_string());
@@ -156,19 +157,19 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
 /// # Errors
 /// As [`trained_model`].
 pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
-    let planned = trained(job)?;
-    let groups = gate::check_leaves(store, &job.id, &planned).await?;
+    let planned = finished_training_job(job)?;
+    let groups = gate::check_exportable(store, &job.id, &planned).await?;
     let Some(last) = lineage::last_round(store, &job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
     };
     let sums = evaluation_sums(store, &job.id, planned.plan()).await?;
-    let checks = fairness_sums(store, &job.id, planned.plan()).await?;
-    let state = outline(planned.plan(), last + 1, &sums, &checks);
-    Ok(card_of(store, job, &planned, &state, &sums).await?.with_stated(groups))
+    let group_sums = fairness_sums(store, &job.id, planned.plan()).await?;
+    let state = state_without_parameters(planned.plan(), last + 1, &sums, &group_sums);
+    Ok(build_card(store, job, &planned, &state, &sums).await?.with_stated_fairness(groups))
 }
 
 /// Parses the manifest of a finished, unarchived training job, and rejects any other job.
-fn trained(job: &Job) -> anyhow::Result<tributary_job::Job> {
+fn finished_training_job(job: &Job) -> anyhow::Result<tributary_job::Job> {
     use tributary_store::JobState::{Done, Failed};
     require_data(job)?;
     ensure!(
@@ -179,12 +180,12 @@ fn trained(job: &Job) -> anyhow::Result<tributary_job::Job> {
         job.state
     );
     let planned = tributary_job::Job::from_canonical(manifest_text(job)?)?;
-    let asks = planned.spec().query.is_some();
-    ensure!(!asks, "job {} is a query: it has an answer and no model", job.id);
+    let is_query = planned.spec().query.is_some();
+    ensure!(!is_query, "job {} is a query: it has an answer and no model", job.id);
     Ok(planned)
 }
 
-async fn card_of(
+async fn build_card(
     store: &Store,
     job: &Job,
     planned: &tributary_job::Job,
@@ -192,17 +193,17 @@ async fn card_of(
     sums: &[(u32, Vec<u8>)],
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
-    let card = ModelCard::of(planned, state, sums)?;
+    let card = ModelCard::from_state(planned, state, sums)?;
     // Cards include the lineage only after a dataset's withdrawal, so that all other cards stay readable by older
     // software.
-    Ok(match lineage::withdrawn(store, job).await? {
+    Ok(match lineage::load_if_withdrawn(store, job).await? {
         Some(lineage) => card.with_lineage(&lineage),
         None => card,
     })
 }
 
 /// Returns the held-out metrics of the exported parameters, if they were evaluated.
-fn held_out(
+fn held_out_quality(
     sums: &[(u32, Vec<u8>)],
     state: &ModelState,
     job: &tributary_job::Job,

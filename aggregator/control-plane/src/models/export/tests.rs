@@ -40,7 +40,7 @@ async fn add(store: &Store, id: &str, job: &str, from_job: Option<&str>) -> Job 
 }
 
 /// Returns a receiver for the chunks as a remote client would get them.
-fn over_a_line(files: FileSender) -> FileReceiver {
+fn as_remote_download(files: FileSender) -> FileReceiver {
     let cross = |piece: anyhow::Result<FileChunk>| -> anyhow::Result<FileChunk> {
         Ok(v1::FileChunk::from(piece?).try_into()?)
     };
@@ -87,9 +87,9 @@ async fn a_model_has_the_files_of_other_software_beside_it_wherever_it_is_fetche
             fs::create_dir(folder).unwrap();
         }
         let (rounds, files) = model(&store, &job, "local").await.unwrap();
-        FileReceiver::new(files.stream()).model(&here.join(MODEL)).await.unwrap();
+        FileReceiver::new(files.stream()).save_model(&here.join(MODEL)).await.unwrap();
         let (_, files) = model(&store, &job, "researcher/ada").await.unwrap();
-        over_a_line(files).model(&far.join(MODEL)).await.unwrap();
+        as_remote_download(files).save_model(&far.join(MODEL)).await.unwrap();
         let files = files_in(&far);
         let names: Vec<&str> = files.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!((rounds, names), (0, [&beside[..], &card].concat()));
@@ -133,7 +133,7 @@ async fn evidence_has_what_the_job_went_on_from() {
     let source = StoredSource { agency: "north".into(), text: text.clone() };
     let commit = Commit { sources: vec![source], ..Commit::default() };
     store.commit("next", &commit).await.unwrap();
-    over_a_line(evidence(&store, &next).await.unwrap()).evidence(&out).await.unwrap();
+    as_remote_download(evidence(&store, &next).await.unwrap()).save_evidence(&out).await.unwrap();
     assert_eq!(fs::read_to_string(out.join("rounds.jsonl")).unwrap(), "zero\none\n");
     assert_eq!(fs::read(out.join("sums/0000.bin")).unwrap(), [7; 9]);
     assert_eq!(fs::read_to_string(out.join(SOURCES)).unwrap(), text + "\n");
@@ -145,7 +145,7 @@ async fn evidence_has_what_the_job_went_on_from() {
     ];
     assert_eq!(files_in(&out.join("start")), expected.map(|(name, file)| (name.to_owned(), file)));
     // Exporting a job without source statements removes those of a previous export.
-    over_a_line(evidence(&store, &old).await.unwrap()).evidence(&out).await.unwrap();
+    as_remote_download(evidence(&store, &old).await.unwrap()).save_evidence(&out).await.unwrap();
     assert!(!out.join(SOURCES).exists());
 }
 
@@ -164,7 +164,7 @@ async fn a_card_is_that_of_the_release_and_needs_no_model() {
     // Columns, two rounds of training, an evaluation, and one more round.
     for round in 0..5 {
         let operation = planned.plan().operation(round).unwrap();
-        let records = if operation.operation.measures() { 50.0 } else { 0.0 };
+        let records = if operation.operation.is_evaluation() { 50.0 } else { 0.0 };
         let sum = vec![(records * operation.scale()) as i64; operation.vector_len as usize];
         state = planned.apply(&state, &sum, 5).unwrap();
         let body = json!({"round": round, "attempt": 0, "operation": "", "cohort": [], "survivors": [],

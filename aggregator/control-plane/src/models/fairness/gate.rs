@@ -10,16 +10,16 @@ use tributary_job::fairness::Verdict;
 use tributary_job::spec::is_printable;
 use tributary_ledger::Entry;
 use tributary_model_files::card::fairness::{Fairness, Waiver};
-use tributary_store::access::former::member_of;
+use tributary_store::access::revoked_members::member_of;
 use tributary_store::jobs::origins::StoredWaiver;
 use tributary_store::{Job, JobState, Store, StoreError};
 use tributary_transport::Member;
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 use tributary_wire::Text;
 use tributary_wire::limits::MAX_TEXT_CHARS;
 
-use super::{models_tried, of};
-use crate::audit::{Act, Actor};
+use super::{load_results, models_tried};
+use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::jobs::archived::require_data;
 use crate::jobs::job_names;
@@ -28,16 +28,17 @@ use crate::unix_now;
 use crate::view::{LOCAL, View};
 
 /// Adds the stored waiver and the number of earlier models to the results computed from the sums.
-pub(super) async fn with_stated(
+pub(super) async fn with_stored_facts(
     store: &Store,
     id: &str,
     spec: &JobSpec,
     found: Fairness,
 ) -> Result<Fairness, StoreError> {
     let waiver =
-        |StoredWaiver { member, reason, at, .. }| Waiver { by: member, at: utc(at), reason };
+        |StoredWaiver { member, reason, at, .. }| Waiver { by: member, at: format_utc(at), reason };
     let waiver = store.waiver(id).await?.map(waiver);
-    let earlier = if found.passes() { models_tried::before(store, id, spec).await? } else { 0 };
+    let earlier =
+        if found.passes() { models_tried::count_earlier_jobs(store, id, spec).await? } else { 0 };
     Ok(Fairness { waiver, earlier, ..found })
 }
 
@@ -45,13 +46,13 @@ pub(super) async fn with_stated(
 ///
 /// # Errors
 /// With the failed criteria and the remedy, or from the store.
-pub async fn check_leaves(
+pub async fn check_exportable(
     store: &Store,
     id: &str,
     job: &tributary_job::Job,
 ) -> anyhow::Result<Option<Fairness>> {
-    let Some(found) = of(store, id, job).await? else { return Ok(None) };
-    ensure!(found.may_leave(), "{}", refusal(id, &found));
+    let Some(found) = load_results(store, id, job).await? else { return Ok(None) };
+    ensure!(found.may_release(), "{}", refusal(id, &found));
     Ok(Some(found))
 }
 
@@ -60,14 +61,14 @@ pub async fn check_leaves(
 ///
 /// # Errors
 /// [`OperationError::Refused`], or from the store.
-pub async fn check_next(
+pub async fn check_continuation(
     store: &Store,
     id: &str,
     job: &tributary_job::Job,
     next: &JobSpec,
 ) -> Result<(), OperationError> {
-    let found = of(store, id, job).await?;
-    if found.is_none_or(|found| found.may_leave()) || keeps_gate(job.spec(), next) {
+    let found = load_results(store, id, job).await?;
+    if found.is_none_or(|found| found.may_release()) || keeps_gate(job.spec(), next) {
         return Ok(());
     }
     Err(OperationError::Refused(format!(
@@ -77,14 +78,15 @@ pub async fn check_next(
 }
 
 /// Returns the remedies for a blocked model, or `None` if it may be exported.
-pub fn what_to_do(job: &str, found: &Fairness) -> Option<String> {
-    if found.may_leave() {
+pub fn blocked_model_advice(job: &str, found: &Fairness) -> Option<String> {
+    if found.may_release() {
         return None;
     }
     // A repair needs the group counts.
-    let repair = found.checked.as_ref().map(|_| {
-        format!(" To reduce the gap in another job: `aggregator fairness repair {job}`.")
-    });
+    let repair = found
+        .checked
+        .as_ref()
+        .map(|_| format!(" To reduce the gap in another job: `aggregator fairness repair {job}`."));
     Some(format!(
         "The model cannot be exported.{} To allow it anyway, an operator who did not submit the job runs: \
          `aggregator model waive {job} --reason TEXT`",
@@ -96,7 +98,7 @@ pub fn what_to_do(job: &str, found: &Fairness) -> Option<String> {
 ///
 /// # Errors
 /// [`OperationError::Invalid`] if it is empty, too long or not on one line.
-pub fn reason(text: &str) -> Result<Text, OperationError> {
+pub fn parse_waiver_reason(text: &str) -> Result<Text, OperationError> {
     let text = text.trim();
     if text.is_empty() || text.chars().count() > MAX_TEXT_CHARS || !text.chars().all(is_printable) {
         return Err(OperationError::Invalid(format!(
@@ -118,13 +120,15 @@ pub async fn waive(
     member: Option<&Member>,
     actor: &Actor,
 ) -> Result<(), OperationError> {
-    let why = reason(why)?.into_string();
-    let job = job_names::named(&View::whole(store), id).await?;
+    let why = parse_waiver_reason(why)?.into_string();
+    let job = job_names::resolve_job(&View::whole(store), id).await?;
     let id = job.id.as_str();
     let refuse = |problem: String| Err(OperationError::Refused(format!("job {id} {problem}")));
     let who = member.map_or_else(|| actor.name().to_owned(), Member::to_string);
     let submitters = submitters(store, &job).await?;
-    if let Some(own) = submitters.iter().find(|submitter| name(submitter) == name(&who)) {
+    if let Some(own) =
+        submitters.iter().find(|submitter| person_name(submitter) == person_name(&who))
+    {
         return refuse(format!(
             "was submitted by {own}: another operator must decide, under their own name here or with `--identity`"
         ));
@@ -133,7 +137,7 @@ pub async fn waive(
         return refuse(format!("is {}: a waiver is possible only after it has ended", job.state));
     }
     require_data(&job)?;
-    let Some(found) = of(store, id, &lineage::planned(&job)?).await? else {
+    let Some(found) = load_results(store, id, &lineage::planned_job(&job)?).await? else {
         return refuse("compares no groups: its model needs no waiver".to_owned());
     };
     if store.summed_rounds(id).await?.is_empty() {
@@ -149,7 +153,7 @@ pub async fn waive(
         return refuse(format!("was already waived{by}: its model can be exported"));
     }
     tracing::info!(job = %id, by = actor.name(), "a fairness gate was waived");
-    Ok(actor.note(store, Act::ModelWaived { job: job.id.clone(), reason: why }).await?)
+    Ok(actor.log_event(store, AuditEvent::ModelWaived { job: job.id.clone(), reason: why }).await?)
 }
 
 /// Builds the refusal message. The remedy comes first, because the message may be truncated for remote clients.
@@ -168,32 +172,32 @@ fn refusal(id: &str, found: &Fairness) -> String {
 
 /// Whether `next` has all of the earlier job's criteria and groups, on the same population. A nearly identical model
 /// could pass on a different population.
-fn keeps_gate(was: &JobSpec, is: &JobSpec) -> bool {
-    let (Some(old), Some(new)) = (&was.fairness, &is.fairness) else { return false };
+fn keeps_gate(earlier_job: &JobSpec, next: &JobSpec) -> bool {
+    let (Some(old), Some(new)) = (&earlier_job.fairness, &next.fairness) else { return false };
     old.threshold == new.threshold
-        && was.dataset == is.dataset
-        && was.agencies.iter().all(|agency| is.agencies.contains(agency))
+        && earlier_job.dataset == next.dataset
+        && earlier_job.agencies.iter().all(|agency| next.agencies.contains(agency))
         && old.gate.iter().all(|line| new.gate.contains(line))
-        && was.data.groups.iter().all(|groups| is.data.groups.contains(groups))
+        && earlier_job.data.groups.iter().all(|groups| next.data.groups.contains(groups))
 }
 
 /// Returns the names of a job's submitter. For a locally submitted job, only the audit log has the system user.
 async fn submitters(store: &Store, job: &Job) -> Result<Vec<String>, StoreError> {
     let mut who = vec![job.submitter.clone()];
     if job.submitter == LOCAL {
-        let lines = store.own_record_with(&job.id).await?;
+        let lines = store.search_audit_log(&job.id).await?;
         who.extend(lines.iter().filter_map(|line| {
             let Entry { kind, body, .. } = serde_json::from_str(line).ok()?;
             let field = |name: &str| body.get(name).and_then(Value::as_str);
-            let is_it = kind == "job-submitted" && field("job") == Some(job.id.as_str());
-            field("by").filter(|_| is_it).map(str::to_owned)
+            let is_submission = kind == "job-submitted" && field("job") == Some(job.id.as_str());
+            field("by").filter(|_| is_submission).map(str::to_owned)
         }));
     }
     Ok(who)
 }
 
 /// The name of a person, who has one in all roles: `ada` for `researcher/ada` and for `local/ada (uid 1000)`.
-fn name(who: &str) -> &str {
+fn person_name(who: &str) -> &str {
     // A revoked submitter counts too, because the name's current holder may be the same person in another role.
     let who = member_of(who);
     let name = who.split_once('/').map_or(who, |(_, name)| name);
@@ -203,13 +207,13 @@ fn name(who: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tributary_job::fairness::Checked;
+    use tributary_job::fairness::GateResult;
 
     #[test]
     fn what_can_be_done_is_possible() {
         let found = |verdict| {
-            let checked = Some(Checked { verdict, lines: Vec::new(), figures: Vec::new() });
-            what_to_do("toy-1", &Fairness { checked, ..Fairness::default() })
+            let checked = Some(GateResult { verdict, lines: Vec::new(), figures: Vec::new() });
+            blocked_model_advice("toy-1", &Fairness { checked, ..Fairness::default() })
         };
         assert_eq!(found(Verdict::Pass), None);
         let todo = found(Verdict::Fail).unwrap();
@@ -217,7 +221,7 @@ mod tests {
             todo.contains("fairness repair toy-1") && todo.contains("an operator who"),
             "{todo}"
         );
-        let todo = what_to_do("toy-1", &Fairness::default()).unwrap();
+        let todo = blocked_model_advice("toy-1", &Fairness::default()).unwrap();
         assert!(todo.contains("model waive toy-1") && !todo.contains("repair"), "{todo}");
     }
 }

@@ -17,21 +17,21 @@ use tributary_transport::Member;
 
 use crate::error::OperationError;
 use crate::jobs::status::JobStatus;
-use crate::jobs::{StoredJob, arrange, job_names, older_software};
+use crate::jobs::{StoredJob, job_names, older_software, queue};
 use crate::models::{lineage, published_sums};
 use crate::studies;
 use crate::view::View;
 
 /// Limits concurrent computations of results. Each derives a plan and solves equations, and must leave processor time
 /// for running rounds.
-static LOOKS: Semaphore = Semaphore::const_new(2);
+static COMPUTATIONS: Semaphore = Semaphore::const_new(2);
 
 /// Loads a job's fairness results and waiver, or returns `None` if it compares no groups. The state may be gigabytes,
 /// so it is read only for small models whose attribution needs the clip norm.
 ///
 /// # Errors
 /// From the store.
-pub async fn of(
+pub async fn load_results(
     store: &Store,
     id: &str,
     job: &tributary_job::Job,
@@ -41,12 +41,12 @@ pub async fn of(
     }
     let plan = job.plan();
     let sums = published_sums::fairness_sums(store, id, plan).await?;
-    let mut state = published_sums::outline(plan, plan.rounds, &[], &sums);
+    let mut state = published_sums::state_without_parameters(plan, plan.rounds, &[], &sums);
     if job.attributes_by_clip_norm() {
         state.clip_factor = clip_factor(store, id, plan).await?;
     }
-    let Some(found) = Fairness::of(job, &state) else { return Ok(None) };
-    gate::with_stated(store, id, job.spec(), found).await.map(Some)
+    let Some(found) = Fairness::from_state(job, &state) else { return Ok(None) };
+    gate::with_stored_facts(store, id, job.spec(), found).await.map(Some)
 }
 
 /// Loads the factor by which adaptive clipping has changed a job's clip norm.
@@ -61,7 +61,7 @@ async fn clip_factor(store: &Store, id: &str, plan: &Plan) -> Result<Option<f64>
 ///
 /// # Errors
 /// If what is stored cannot be read, or from the store.
-pub async fn known_to(
+pub async fn results_visible_to(
     store: &Store,
     job: &StoredJob,
     member: Option<&Member>,
@@ -78,8 +78,8 @@ pub async fn known_to(
     }
     let found = if job.manifest.is_some() {
         // The semaphore is never closed, so this cannot fail.
-        let _turn = LOOKS.acquire().await;
-        match of(store, &job.id, &lineage::planned(job)?).await {
+        let _permit = COMPUTATIONS.acquire().await;
+        match load_results(store, &job.id, &lineage::planned_job(job)?).await {
             // The job's status names the loss.
             Err(StoreError::BadObject { .. }) => None,
             found => found?,
@@ -94,17 +94,17 @@ pub async fn known_to(
 /// Returns a job's status. For a finished job with fairness results, it includes them and the job file.
 ///
 /// # Errors
-/// As [`named`](crate::jobs::job_names::named) and [`known_to`].
+/// As [`attach_account`](crate::jobs::job_names::resolve_job) and [`results_visible_to`].
 pub async fn status(
     store: &Store,
     id: &str,
     member: Option<&Member>,
 ) -> Result<JobStatus, OperationError> {
-    let view = &View::of_caller(store, member);
-    let job = job_names::named(view, id).await?;
-    let mut status = arrange::status_of(view, &job).await?;
+    let view = &View::for_caller(store, member);
+    let job = job_names::resolve_job(view, id).await?;
+    let mut status = queue::status_of(view, &job).await?;
     if matches!(status.state, JobState::Done | JobState::Failed)
-        && let Some(found) = known_to(store, &job, member).await?
+        && let Some(found) = results_visible_to(store, &job, member).await?
     {
         status.fairness = serde_json::to_value(found).ok();
         status.specification = Some(older_software::specification_as_run(&job));

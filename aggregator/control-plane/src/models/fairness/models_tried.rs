@@ -9,15 +9,20 @@ use tributary_store::{Store, StoreError};
 ///
 /// # Errors
 /// From the store.
-pub(super) async fn before(store: &Store, id: &str, spec: &JobSpec) -> Result<u32, StoreError> {
+pub(super) async fn count_earlier_jobs(
+    store: &Store,
+    id: &str,
+    spec: &JobSpec,
+) -> Result<u32, StoreError> {
     let is_the_same = |other: &JobSpec| {
         let about = other.dataset == spec.dataset && other.data.label == spec.data.label;
-        let is_seen = other.project.is_none() || other.project == spec.project;
-        about && is_seen && other.fairness.is_some()
+        let is_visible = other.project.is_none() || other.project == spec.project;
+        about && is_visible && other.fairness.is_some()
     };
     let is_try = |job: &&StoredJob| job.manifest.is_some() && job.spec().is_ok_and(is_the_same);
     let own = store.job(id).await?.map_or(i64::MAX, |job| job.submitted_at);
     let is_earlier = |job: &&StoredJob| (job.submitted_at, job.id.as_str()) < (own, id);
-    let jobs: Vec<_> = store.jobs_with("fairness").await?.into_iter().map(StoredJob::new).collect();
+    let jobs: Vec<_> =
+        store.search_jobs("fairness").await?.into_iter().map(StoredJob::new).collect();
     Ok(jobs.iter().take_while(is_earlier).filter(is_try).count() as u32)
 }

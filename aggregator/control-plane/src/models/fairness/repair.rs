@@ -8,7 +8,7 @@
 use anyhow::{Context, bail, ensure};
 use tributary_job::JobSpec;
 use tributary_job::fairness::{
-    Checked, GroupFigure, GroupFigures, Metric, OTHER, RepairSpec, Verdict,
+    GateResult, GroupFigure, GroupFigures, Metric, OTHER, RepairSpec, Verdict,
 };
 use tributary_job::spec::printable;
 use tributary_model_files::card::Fairness;
@@ -20,23 +20,24 @@ const MAX_NAME: usize = 63;
 const SUFFIX: &str = "-repaired";
 
 /// Rates are rounded to four decimals, because the counts are no more precise.
-const DIGITS: f64 = 1e4;
+const RATE_SCALE: f64 = 1e4;
 
 /// If all rates are above this, leaving records out changes less than another draw of the noise.
-const HARDLY_ANY: f64 = 0.95;
+const INEFFECTIVE_KEEP_RATE: f64 = 0.95;
 
 /// Returns the repair job's file, given the original job's file and fairness results.
 ///
 /// # Errors
 /// With the reason why omitting records cannot reduce the gap.
-pub fn repaired(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String> {
+pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String> {
     let mut spec = JobSpec::from_toml(file).with_context(|| format!("the file of job {id}"))?;
     let checked = found.checked.as_ref();
     let checked = checked.with_context(|| {
         format!("job {id} ended before its groups were compared: there are no counts to base a repair on")
     })?;
-    let figures = open_column(checked)
-        .with_context(|| format!("job {id} has passed its fairness gate: there is nothing to repair"))?;
+    let figures = first_failing_column(checked).with_context(|| {
+        format!("job {id} has passed its fairness gate: there is nothing to repair")
+    })?;
     let by = &figures.column;
     let is_done = spec.repair.as_ref().is_some_and(|repair| repair.by == *by);
     ensure!(
@@ -44,7 +45,7 @@ pub fn repaired(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String
         "job {id} already left records out by {by}, and would leave out the same ones again: the remaining gap has \
          other causes"
     );
-    let repair = rates(figures)?;
+    let repair = keep_rates(figures)?;
     let share = 100.0 * repair.share;
     // Sanitise the column name, because a newline in it would end the TOML comment.
     let lost = spec.repair.as_ref().map(|old| {
@@ -72,14 +73,14 @@ pub fn repaired(id: &str, file: &str, found: &Fairness) -> anyhow::Result<String
 }
 
 /// Returns the group metrics for the first gate criterion that did not pass.
-fn open_column(checked: &Checked) -> Option<&GroupFigures> {
+fn first_failing_column(checked: &GateResult) -> Option<&GroupFigures> {
     let open = checked.lines.iter().find(|line| line.verdict != Verdict::Pass)?;
     checked.figures.iter().find(|figures| figures.column == open.line.by)
 }
 
 /// Computes the fraction of each group's negative and positive records to keep: `P(group) P(label) / P(group, label)`,
 /// scaled so that the largest is 1.
-fn rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
+fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     let by = figures.column.clone();
     // The last entry counts the records outside all of the job's groups. They are all kept.
     let (others, groups) = match figures.groups.split_last() {
@@ -95,10 +96,11 @@ fn rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
     };
     let weights: Vec<[f64; 2]> = counts.iter().map(weigh).collect();
     let largest = weights.iter().flatten().copied().fold(0.0, f64::max);
-    let rounded = |share: f64| ((share * DIGITS).round() / DIGITS).clamp(1.0 / DIGITS, 1.0);
+    let rounded =
+        |share: f64| ((share * RATE_SCALE).round() / RATE_SCALE).clamp(1.0 / RATE_SCALE, 1.0);
     let keep: Vec<[f64; 2]> =
         weights.iter().map(|group| group.map(|weight| rounded(weight / largest))).collect();
-    if keep.iter().flatten().all(|share| *share >= HARDLY_ANY) {
+    if keep.iter().flatten().all(|share| *share >= INEFFECTIVE_KEEP_RATE) {
         bail!(
             "positive labels are about as frequent in all groups of {by}: the gap has other causes, and leaving records out \
              would not close it"

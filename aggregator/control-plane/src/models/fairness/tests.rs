@@ -5,14 +5,14 @@ use tributary_job::JobSpec;
 use tributary_job::ModelState;
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{
-    Checked, GateLine, GateSpec, GroupFigure, GroupFigures, Metric, OTHER, Verdict,
+    GateLine, GateResult, GateSpec, GroupFigure, GroupFigures, Metric, OTHER, Verdict,
 };
 use tributary_store::Store;
 
 use super::gate::waive;
-use super::repair::repaired;
+use super::repair::write_repair_job;
 use super::*;
-use crate::audit::Act;
+use crate::audit::AuditEvent;
 use crate::fixtures::fairness::*;
 use crate::models::export;
 use crate::view::LOCAL;
@@ -33,7 +33,7 @@ async fn decide(store: &Store, id: &str, who: &str) -> Result<(), String> {
 #[tokio::test]
 async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
     let (_dir, store) = store().await;
-    let job = add(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
+    let job = add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     for refused in [
         export::trained_model(&store, &job).await.err().unwrap().to_string(),
         export::card(&store, &job).await.unwrap_err().to_string(),
@@ -61,7 +61,7 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
     decide(&store, "unfair", "operator/bob").await.unwrap();
     let again = decide(&store, "unfair", "operator/joe").await.unwrap_err();
     assert!(again.contains("before by operator/bob"), "{again}");
-    let record = store.own_record().await.unwrap().join("\n");
+    let record = store.audit_log().await.unwrap().join("\n");
     assert!(record.contains("model-waived") && record.contains("A pilot"), "{record}");
 
     let card = export::trained_model(&store, &job).await.unwrap().card;
@@ -75,16 +75,16 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
 async fn what_is_said_of_agencies_is_what_the_whole_state_says() {
     let (_dir, store) = store().await;
     let adaptive = "clip_norm = 1.0\nadaptive_clip = { quantile = 0.3, learning_rate = 1.0 }";
-    let file = fair()
+    let file = job_file_with_gate()
         .replace("clip_norm = 1.0", adaptive)
         .replace("hidden = [8]", "hidden = []")
         .replace("[[fairness.gate]]", "[fairness]\nattribution = true\n\n[[fairness.gate]]");
-    let job = add_of(&store, "adaptive", "local", &file, Some([0.5, 0.8])).await;
-    let planned = lineage::planned(&job).unwrap();
+    let job = add_finished_job_from(&store, "adaptive", "local", &file, Some([0.5, 0.8])).await;
+    let planned = lineage::planned_job(&job).unwrap();
     let stored = store.state("adaptive").await.unwrap().unwrap();
     let state = planned.plan().read_state(&stored.bytes).unwrap();
     let said = planned.attribution(&state).unwrap();
-    let found = of(&store, "adaptive", &planned).await.unwrap().unwrap();
+    let found = load_results(&store, "adaptive", &planned).await.unwrap().unwrap();
     assert_eq!(found.attribution.as_ref(), Some(&said));
     let fixed = planned.attribution(&ModelState { clip_factor: None, ..state });
     assert_ne!(fixed, Some(said), "the clip norm does not matter here");
@@ -94,10 +94,10 @@ async fn what_is_said_of_agencies_is_what_the_whole_state_says() {
 #[tokio::test]
 async fn nobody_lets_an_own_model_out_by_another_way() {
     let (_dir, store) = store().await;
-    add(&store, "here", LOCAL, Some([0.5, 0.8])).await;
-    add(&store, "there", "researcher/ada", Some([0.5, 0.8])).await;
-    let submitted = Act::JobSubmitted { job: "here".into(), epsilon: None, from_job: None };
-    actor("local/ada (uid 1000)").note(&store, submitted).await.unwrap();
+    add_finished_job(&store, "here", LOCAL, Some([0.5, 0.8])).await;
+    add_finished_job(&store, "there", "researcher/ada", Some([0.5, 0.8])).await;
+    let submitted = AuditEvent::JobSubmitted { job: "here".into(), epsilon: None, from_job: None };
+    actor("local/ada (uid 1000)").log_event(&store, submitted).await.unwrap();
     let refused = decide(&store, "here", "operator/ada").await.unwrap_err();
     assert!(refused.contains("submitted by local/ada (uid 1000)"), "{refused}");
     for job in ["here", "there"] {
@@ -110,7 +110,7 @@ async fn nobody_lets_an_own_model_out_by_another_way() {
 #[tokio::test]
 async fn only_what_is_kept_in_can_be_let_out() {
     let (_dir, store) = store().await;
-    let fine = add(&store, "fair", "local", Some([0.7, 0.71])).await;
+    let fine = add_finished_job(&store, "fair", "local", Some([0.7, 0.71])).await;
     let card = export::trained_model(&store, &fine).await.unwrap().card;
     assert!(card.fairness.unwrap().passes());
     let refused = decide(&store, "fair", "operator/bob").await.unwrap_err();
@@ -122,7 +122,7 @@ async fn only_what_is_kept_in_can_be_let_out() {
     assert!(refused.contains("compares no groups"), "{refused}");
 
     // No fairness round has run, so the verdict is unknown.
-    let short = add(&store, "short", "local", None).await;
+    let short = add_finished_job(&store, "short", "local", None).await;
     let refused = export::trained_model(&store, &short).await.err().unwrap().to_string();
     assert!(refused.contains("ended before its groups were compared"), "{refused}");
     waive(&store, "short", "A pilot", None, &actor("local/root (uid 0)")).await.unwrap();
@@ -135,10 +135,10 @@ async fn only_what_is_kept_in_can_be_let_out() {
 async fn a_card_says_how_many_were_tried_before() {
     let (_dir, store) = store().await;
     for id in ["first", "second"] {
-        add(&store, id, "researcher/ada", Some([0.5, 0.8])).await;
+        add_finished_job(&store, id, "researcher/ada", Some([0.5, 0.8])).await;
     }
     lineage::tests::add(&store, "plain", None, &[&["north", "east"]]).await;
-    let fine = add(&store, "third", "researcher/ada", Some([0.7, 0.71])).await;
+    let fine = add_finished_job(&store, "third", "researcher/ada", Some([0.7, 0.71])).await;
     let card = export::trained_model(&store, &fine).await.unwrap().card;
     assert_eq!(card.fairness.as_ref().unwrap().earlier, 2);
     assert!(card.to_string().contains("2 jobs before this one"), "{card}");
@@ -148,10 +148,10 @@ async fn a_card_says_how_many_were_tried_before() {
 #[tokio::test]
 async fn a_job_leads_no_model_out_that_another_one_keeps_in() {
     let (_dir, store) = store().await;
-    add(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
-    let same = JobSpec::from_toml(&fair()).unwrap();
+    add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
+    let same = JobSpec::from_toml(&job_file_with_gate()).unwrap();
     let check = async |spec: &JobSpec| {
-        let done = crate::models::predecessor::check(&store, "unfair", spec).await;
+        let done = crate::models::predecessor::check_can_continue(&store, "unfair", spec).await;
         done.map_err(|error| error.to_string())
     };
     check(&same).await.unwrap();
@@ -173,7 +173,7 @@ async fn a_job_leads_no_model_out_that_another_one_keeps_in() {
 #[tokio::test]
 async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
     let (_dir, store) = store().await;
-    add(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
+    add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let eve: Member = "researcher/eve".parse().unwrap();
     let status = status(&store, "unfair", Some(&eve)).await.unwrap();
     assert!(
@@ -183,14 +183,14 @@ async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
             .contains("groups        fail (`aggregator fairness show unfair`)")
     );
     let json = serde_json::to_string(&status).unwrap();
-    let far = JobStatus::from_afar(&json).unwrap();
+    let far = JobStatus::from_remote_json(&json).unwrap();
     let found: Fairness = serde_json::from_value(far.fairness.unwrap()).unwrap();
     assert_eq!(found.verdict(), Some(Verdict::Fail));
-    assert_eq!(far.specification.as_deref(), Some(fair().as_str()));
+    assert_eq!(far.specification.as_deref(), Some(job_file_with_gate().as_str()));
     decide(&store, "unfair", "operator/bob").await.unwrap();
     let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
     assert!(text.contains("groups        fail, let out by operator/bob (`"), "{text}");
-    let listed = arrange::statuses(&View::whole(&store)).await.unwrap();
+    let listed = queue::statuses(&View::whole(&store)).await.unwrap();
     assert!(listed.iter().all(|status| status.fairness.is_none()));
 }
 
@@ -221,7 +221,7 @@ fn found(women: [f64; 2], men: [f64; 2]) -> Fairness {
     };
     let groups = vec![group("female", women), group("male", men), group(OTHER, [0.0, 0.0])];
     let figures = vec![GroupFigures { column: "sex".into(), groups }];
-    let checked = Checked { verdict: Verdict::Fail, lines: vec![line], figures };
+    let checked = GateResult { verdict: Verdict::Fail, lines: vec![line], figures };
     Fairness { checked: Some(checked), ..Fairness::default() }
 }
 
@@ -239,7 +239,9 @@ fn names_of_groups_turn_no_text_around() {
 
 #[test]
 fn the_next_job_leaves_out_what_makes_one_group_unlike_the_other() {
-    let text = repaired("toy-1", &fair(), &found([1000.0, 200.0], [1000.0, 400.0])).unwrap();
+    let text =
+        write_repair_job("toy-1", &job_file_with_gate(), &found([1000.0, 200.0], [1000.0, 400.0]))
+            .unwrap();
     assert!(text.starts_with("# Job toy-1 once more.") && text.contains("about 67 %"), "{text}");
     let next = JobSpec::from_toml(&text).unwrap();
     let repair = next.repair.clone().unwrap();
@@ -248,19 +250,19 @@ fn the_next_job_leaves_out_what_makes_one_group_unlike_the_other() {
     assert_eq!(repair.keep, [[0.5833, 1.0], [0.7778, 0.5]]);
     assert_eq!(repair.share, 0.6667);
     let plain = JobSpec { name: "toy".into(), repair: None, ..next };
-    assert_eq!(plain, JobSpec::from_toml(&fair()).unwrap());
+    assert_eq!(plain, JobSpec::from_toml(&job_file_with_gate()).unwrap());
 
     // After a repair by another column.
-    let other = fair()
+    let other = job_file_with_gate()
         .replace("[evaluation]", "[[data.groups]]\ncolumn = \"x1\"\nedges = [0.0]\n\n[evaluation]");
     let other =
         format!("{other}\n[repair]\nby = \"x1\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n");
-    let next = repaired("toy-1", &other, &found([1000.0, 200.0], [1000.0, 400.0])).unwrap();
+    let next = write_repair_job("toy-1", &other, &found([1000.0, 200.0], [1000.0, 400.0])).unwrap();
     assert!(next.contains("\n# ATTENTION: job toy-1 left records out by x1, and"), "{next}");
     assert_eq!(JobSpec::from_toml(&next).unwrap().repair.unwrap().by, "sex");
 
     // Noise may have counted more positive records than there are.
-    let (first, odd) = (fair(), found([1000.0, 1200.0], [1000.0, 400.0]));
+    let (first, odd) = (job_file_with_gate(), found([1000.0, 1200.0], [1000.0, 400.0]));
     for (file, found, says) in [
         (text.as_str(), found([1000.0, 200.0], [1000.0, 400.0]), "already left records out by sex"),
         (first.as_str(), odd, "too few negative records of female"),
@@ -272,7 +274,7 @@ fn the_next_job_leaves_out_what_makes_one_group_unlike_the_other() {
         (first.as_str(), found([1000.0, 300.0], [2000.0, 610.0]), "about as frequent"),
         (first.as_str(), Fairness::default(), "before its groups were compared"),
     ] {
-        let refused = format!("{:#}", repaired("toy-1", file, &found).unwrap_err());
+        let refused = format!("{:#}", write_repair_job("toy-1", file, &found).unwrap_err());
         assert!(refused.contains(says), "{says}: {refused}");
     }
 }

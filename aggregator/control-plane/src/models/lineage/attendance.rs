@@ -8,24 +8,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tributary_store::{Store, StoreError};
 
-use super::rounds::round;
+use super::rounds::parse_round_entry;
 
 /// Maximum number of jobs in the cache.
-const KEPT: usize = 32;
+const MAX_CACHED_JOBS: usize = 32;
 
 /// The number of log lines per batch. It is small in tests, so that they cover several batches.
-const LINES: u64 = if cfg!(test) { 2 } else { 256 };
+const BATCH_LINES: u64 = if cfg!(test) { 2 } else { 256 };
 
 /// The cache by job identifier, most recently used first.
-static KNOWN: Mutex<VecDeque<(String, Arc<Attendance>)>> = Mutex::new(VecDeque::new());
+static CACHE: Mutex<VecDeque<(String, Arc<Attendance>)>> = Mutex::new(VecDeque::new());
 
 /// The part of a job log to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reading {
+pub enum ReadMode {
     /// Every line.
     Whole,
     /// Only the lines appended since the cached result.
-    New,
+    Incremental,
 }
 
 /// The participation in a job's rounds, as far as its log has been read.
@@ -46,24 +46,26 @@ impl Attendance {
     ///
     /// # Errors
     /// From the store, or if a log line is malformed.
-    pub async fn of(store: &Store, id: &str, reading: Reading) -> Result<Arc<Self>, StoreError> {
+    pub async fn load(store: &Store, id: &str, mode: ReadMode) -> Result<Arc<Self>, StoreError> {
         let mut known = Arc::<Self>::default();
-        if let Some(kept) = kept(id).filter(|_| reading == Reading::New) {
-            let last = store.record_part(id, kept.lines.saturating_sub(1)..kept.lines).await?;
-            if last.first() == Some(&kept.last_line) {
-                known = kept;
+        if let Some(cache_entry) = cached(id).filter(|_| mode == ReadMode::Incremental) {
+            let last = store
+                .job_log_range(id, cache_entry.lines.saturating_sub(1)..cache_entry.lines)
+                .await?;
+            if last.first() == Some(&cache_entry.last_line) {
+                known = cache_entry;
             }
         }
-        let length = store.record_length(id).await?;
-        for first in (known.lines..length).step_by(LINES as usize) {
-            let end = length.min(first + LINES);
-            let lines = store.record_part(id, first..end).await?;
-            Arc::make_mut(&mut known).add(lines, end)?;
+        let length = store.job_log_length(id).await?;
+        for first in (known.lines..length).step_by(BATCH_LINES as usize) {
+            let end = length.min(first + BATCH_LINES);
+            let lines = store.job_log_range(id, first..end).await?;
+            Arc::make_mut(&mut known).append_lines(lines, end)?;
         }
-        let mut all = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|(other, _)| other != id);
         all.push_front((id.to_owned(), known.clone()));
-        all.truncate(KEPT);
+        all.truncate(MAX_CACHED_JOBS);
         Ok(known)
     }
 
@@ -82,9 +84,9 @@ impl Attendance {
     }
 
     /// Adds the next batch of lines, which ends before line `end`.
-    fn add(&mut self, lines: Vec<String>, end: u64) -> Result<(), StoreError> {
+    fn append_lines(&mut self, lines: Vec<String>, end: u64) -> Result<(), StoreError> {
         for line in lines {
-            if let Some((round, survivors)) = round(&line)? {
+            if let Some((round, survivors)) = parse_round_entry(&line)? {
                 self.rounds.push(round);
                 for agency in survivors {
                     self.by_agency.entry(agency).or_default().push(round);
@@ -97,8 +99,8 @@ impl Attendance {
     }
 }
 
-fn kept(id: &str) -> Option<Arc<Attendance>> {
-    let all = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+fn cached(id: &str) -> Option<Arc<Attendance>> {
+    let all = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     all.iter().find(|(other, _)| other == id).map(|(_, known)| known.clone())
 }
 
@@ -112,12 +114,12 @@ mod tests {
     const ID: &str = "attended";
 
     /// Loads the participation from a new store with this job log.
-    async fn read(lines: &[String], reading: Reading) -> Result<Arc<Attendance>, StoreError> {
+    async fn read(lines: &[String], mode: ReadMode) -> Result<Arc<Attendance>, StoreError> {
         let (_dir, store) = store().await;
         store.submit(ID, "toy", "", "local", 1, None).await.unwrap();
         let record = (0..).zip(lines.iter().cloned()).collect();
         store.commit(ID, &Commit { record, ..Commit::default() }).await.unwrap();
-        Attendance::of(&store, ID, reading).await
+        Attendance::load(&store, ID, mode).await
     }
 
     #[tokio::test]
@@ -127,22 +129,24 @@ mod tests {
         add(&whole, "one", None, &[both, north, both, north, both]).await;
         add(&whole, "other", None, &[north; 5]).await;
         let (one, other) =
-            (whole.record("one").await.unwrap(), whole.record("other").await.unwrap());
-        let all = read(&one, Reading::Whole).await.unwrap();
+            (whole.job_log("one").await.unwrap(), whole.job_log("other").await.unwrap());
+        let all = read(&one, ReadMode::Whole).await.unwrap();
         let expected = [("east", &[0, 2][..]), ("north", &[0, 1, 2, 3][..])];
         assert_eq!((all.last(), all.before(4)), (Some(4), (4, expected.into())));
 
         let mut spoilt = one.clone();
         spoilt[1] = "whoever reads this fails".to_owned();
-        assert!(read(&spoilt, Reading::Whole).await.is_err());
+        assert!(read(&spoilt, ReadMode::Whole).await.is_err());
         // Concurrent tests may have evicted this job from the cache.
         let mut goes_on = false;
         for _ in 0..5 {
-            assert_eq!(read(&one[..3], Reading::New).await.unwrap().last(), Some(2));
-            goes_on |= read(&spoilt, Reading::New).await.is_ok_and(|found| found == all);
+            assert_eq!(read(&one[..3], ReadMode::Incremental).await.unwrap().last(), Some(2));
+            goes_on |= read(&spoilt, ReadMode::Incremental).await.is_ok_and(|found| found == all);
         }
         assert!(goes_on, "lines that were read before are read again");
         // Simulate a job log that diverged after a backup was restored.
-        assert!(!read(&other, Reading::New).await.unwrap().before(9).1.contains_key("east"));
+        assert!(
+            !read(&other, ReadMode::Incremental).await.unwrap().before(9).1.contains_key("east")
+        );
     }
 }

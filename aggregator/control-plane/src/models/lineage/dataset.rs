@@ -6,9 +6,9 @@ use std::iter::successors;
 use serde::{Deserialize, Serialize};
 use tributary_job::JobSpec;
 use tributary_settings::nearest::nearest;
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 
-use super::{Given, planned, rounds};
+use super::{ExportEntry, planned_job, rounds};
 use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::jobs::archived::ArchiveSummary;
@@ -23,14 +23,14 @@ pub struct DatasetUses {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<String>,
     /// Models, the oldest first.
-    pub models: Vec<Use>,
+    pub models: Vec<DatasetUse>,
     /// Answers to queries, the oldest first.
-    pub answers: Vec<Use>,
+    pub answers: Vec<DatasetUse>,
 }
 
 /// A model or an answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Use {
+pub struct DatasetUse {
     /// The job's identifier.
     pub job: String,
     /// The job whose model brought the dataset in, if its own rounds did not.
@@ -38,36 +38,42 @@ pub struct Use {
     pub through: Option<String>,
     /// The model's exports, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub given: Vec<Given>,
+    pub given: Vec<ExportEntry>,
 }
 
 /// Finds all visible models and answers that used an agency's dataset, whether exported or not.
 ///
 /// # Errors
 /// From the store, or if the stored data is invalid.
-pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUses, OperationError> {
+pub async fn find_uses(
+    view: &View,
+    agency: &str,
+    dataset: &str,
+) -> Result<DatasetUses, OperationError> {
     let store = view.store();
     let withdrawals = store.withdrawals().await?;
-    let gone = withdrawals.iter().find(|gone| gone.agency == agency && gone.dataset == dataset);
-    let mut given: BTreeMap<String, Vec<Given>> = BTreeMap::new();
+    let withdrawal = withdrawals
+        .iter()
+        .find(|withdrawal| withdrawal.agency == agency && withdrawal.dataset == dataset);
+    let mut given: BTreeMap<String, Vec<ExportEntry>> = BTreeMap::new();
     for export in store.exports(None).await? {
-        given.entry(export.job.clone()).or_default().push(Given::of(&export));
+        given.entry(export.job.clone()).or_default().push(ExportEntry::from_export(&export));
     }
     let mut found = DatasetUses {
         dataset: format!("{agency}/{dataset}"),
-        withdrawn: gone.map(|gone| utc_day(gone.at)),
+        withdrawn: withdrawal.map(|withdrawal| format_utc_date(withdrawal.at)),
         models: Vec::new(),
         answers: Vec::new(),
     };
     let jobs = view.jobs().await?;
     let mut direct: BTreeSet<&str> = BTreeSet::new();
     for job in &jobs {
-        if !is_about(job, agency, dataset) {
+        if !requests_dataset(job, agency, dataset) {
             continue;
         }
         let has_seen = match ArchiveSummary::from_job(job)? {
             Some(summary) => summary.attendance.get(agency).is_some_and(|runs| !runs.is_empty()),
-            None => rounds::have(store, &job.id, &planned(job)?, agency).await?,
+            None => rounds::has_contributed(store, &job.id, &planned_job(job)?, agency).await?,
         };
         if has_seen {
             direct.insert(&job.id);
@@ -76,8 +82,8 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
     let by_id: BTreeMap<&str, &StoredJob> = jobs.iter().map(|job| (job.id.as_str(), job)).collect();
     for job in &jobs {
         let before = |job: &&StoredJob| by_id.get(job.from_job.as_deref()?).copied();
-        let mut line = successors(Some(job), before);
-        let Some(first) = line.find(|job| direct.contains(job.id.as_str())) else { continue };
+        let mut ancestry = successors(Some(job), before);
+        let Some(first) = ancestry.find(|job| direct.contains(job.id.as_str())) else { continue };
         let through = (first.id != job.id).then(|| first.id.clone());
         // A continuing job has its own model only from its first round on.
         if through.is_some()
@@ -87,8 +93,8 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
             continue;
         }
         let given = given.remove(&job.id).unwrap_or_default();
-        let list = if job.is_known_question() { &mut found.answers } else { &mut found.models };
-        list.push(Use { job: job.id.clone(), through, given });
+        let list = if job.is_known_query() { &mut found.answers } else { &mut found.models };
+        list.push(DatasetUse { job: job.id.clone(), through, given });
     }
     Ok(found)
 }
@@ -97,15 +103,15 @@ pub async fn uses(view: &View, agency: &str, dataset: &str) -> Result<DatasetUse
 /// unused dataset.
 ///
 /// # Errors
-/// As [`uses`], and [`OperationError::Unknown`].
-pub(super) async fn uses_of_known(
+/// As [`find_uses`], and [`OperationError::Unknown`].
+pub(super) async fn find_uses_of_known(
     view: &View,
     agency: &str,
     dataset: &str,
 ) -> Result<DatasetUses, OperationError> {
-    let found = uses(view, agency, dataset).await?;
+    let found = find_uses(view, agency, dataset).await?;
     let (offered, hidden) = (view.offered().await?, view.hidden_datasets().await?);
-    let is_known = (found.withdrawn.is_some() && !hidden.has(agency, dataset))
+    let is_known = (found.withdrawn.is_some() && !hidden.contains(agency, dataset))
         || !(found.models.is_empty() && found.answers.is_empty())
         || offered.iter().any(|offer| offer.agency == agency && offer.dataset == dataset);
     if is_known {
@@ -122,7 +128,7 @@ pub(super) async fn uses_of_known(
 }
 
 /// Whether a job that has begun asked this agency for this dataset.
-fn is_about(job: &StoredJob, agency: &str, dataset: &str) -> bool {
+fn requests_dataset(job: &StoredJob, agency: &str, dataset: &str) -> bool {
     let asks =
         |spec: &JobSpec| spec.dataset == dataset && spec.agencies.iter().any(|name| name == agency);
     // Searching the text first saves parsing the jobs of all other datasets.

@@ -17,39 +17,39 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tributary_model_files::provenance::Lineage;
 use tributary_store::{Job, ModelExport, Store, StoredWithdrawal};
-use tributary_value::calendar::{utc, utc_day};
-use tributary_wire::control::Traced;
+use tributary_value::calendar::{format_utc, format_utc_date};
+use tributary_wire::control::LineageSubject;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
 
-use self::attendance::{Attendance, Reading};
+use self::attendance::{Attendance, ReadMode};
 use crate::error::OperationError;
 use crate::jobs::archived::ArchiveSummary;
 use crate::jobs::{StoredJob, job_names};
 use crate::view::View;
 
-pub use dataset::{DatasetUses, Use, uses};
+pub use dataset::{DatasetUse, DatasetUses, find_uses};
 pub use rounds::last_round;
 
 /// Limits concurrent lineage requests. Each may read whole job logs, and must leave processor time for running rounds.
 static TRACES: Semaphore = Semaphore::const_new(2);
 
 /// Maximum report size in bytes, which leaves room for the enclosing message.
-const MAX_REPORT: usize = MAX_MESSAGE_BYTES - 1024;
+const MAX_REPORT_BYTES: usize = MAX_MESSAGE_BYTES - 1024;
 
 /// The lineage of a model or answer, with its exports.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Origin {
+pub struct LineageReport {
     /// The job's identifier.
     pub id: String,
     /// The lineage. Its dataset cards omit their columns, which the catalogue and signed releases have.
     pub lineage: Lineage,
     /// The model's exports, oldest first.
-    pub given: Vec<Given>,
+    pub given: Vec<ExportEntry>,
 }
 
 /// One export of a model file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Given {
+pub struct ExportEntry {
     /// SHA-256 of the file, hex.
     pub sha256: String,
     /// The recipient's role and name, or `local` for a user on the aggregator's own machine.
@@ -58,21 +58,22 @@ pub struct Given {
     pub at: String,
 }
 
-/// A report as one JSON object, as `aggregator lineage --json` prints it: an [`Origin`], or [`DatasetUses`].
+/// A report as one JSON object, as `aggregator lineage --json` prints it: an [`LineageReport`], or [`DatasetUses`].
 ///
 /// # Errors
-/// [`OperationError::Unknown`] for an unknown job or dataset, and as [`of`].
-pub async fn report(view: &View, traced: &Traced) -> Result<String, OperationError> {
+/// [`OperationError::Unknown`] for an unknown job or dataset, and as [`load_lineage`].
+pub async fn report(view: &View, traced: &LineageSubject) -> Result<String, OperationError> {
     let store = view.store();
     let json = match traced {
-        Traced::Job(id) => {
-            serde_json::to_string(&origin(store, job_names::job(view, id.as_str()).await?).await?)
+        LineageSubject::Job(id) => serde_json::to_string(
+            &origin(store, job_names::find_by_id(view, id.as_str()).await?).await?,
+        ),
+        LineageSubject::JobHash(hash) => {
+            serde_json::to_string(&origin(store, find_by_hash(view, hash).await?).await?)
         }
-        Traced::JobHash(hash) => {
-            serde_json::to_string(&origin(store, by_hash(view, hash).await?).await?)
-        }
-        Traced::Dataset(agency, dataset) => {
-            let found = dataset::uses_of_known(view, agency.as_str(), dataset.as_str()).await?;
+        LineageSubject::Dataset(agency, dataset) => {
+            let found =
+                dataset::find_uses_of_known(view, agency.as_str(), dataset.as_str()).await?;
             serde_json::to_string(&found)
         }
     };
@@ -83,13 +84,16 @@ pub async fn report(view: &View, traced: &Traced) -> Result<String, OperationErr
 ///
 /// # Errors
 /// As [`report`], and [`OperationError::Refused`] for one that is too long to be sent.
-pub async fn message(view: &View, traced: &Traced) -> Result<String, OperationError> {
+pub async fn report_for_api(
+    view: &View,
+    traced: &LineageSubject,
+) -> Result<String, OperationError> {
     // The semaphore is never closed, so this cannot fail.
-    let _turn = TRACES.acquire().await;
+    let _permit = TRACES.acquire().await;
     let json = report(view, traced).await?;
-    if json.len() > MAX_REPORT {
+    if json.len() > MAX_REPORT_BYTES {
         return Err(OperationError::Refused(format!(
-            "this lineage has {} bytes, at most {MAX_REPORT} can be sent: ask for it on the aggregator's own machine",
+            "this lineage has {} bytes, at most {MAX_REPORT_BYTES} can be sent: ask for it on the aggregator's own machine",
             json.len()
         )));
     }
@@ -97,76 +101,80 @@ pub async fn message(view: &View, traced: &Traced) -> Result<String, OperationEr
 }
 
 /// Loads the lineage and the exports of a job's model or answer.
-async fn origin(store: &Store, job: StoredJob) -> Result<Origin, OperationError> {
-    let mut lineage = shown(store, &job).await?;
+async fn origin(store: &Store, job: StoredJob) -> Result<LineageReport, OperationError> {
+    let mut lineage = load_cached(store, &job).await?;
     let earlier = lineage.earlier.iter_mut().flat_map(|job| &mut job.datasets);
     let cards = lineage.datasets.iter_mut().chain(earlier).filter_map(|used| used.card.as_mut());
     cards.for_each(|card| card.columns.clear());
-    let given = store.exports(Some(&job.id)).await?.iter().map(Given::of).collect();
-    Ok(Origin { id: job.id.clone(), lineage, given })
+    let given = store.exports(Some(&job.id)).await?.iter().map(ExportEntry::from_export).collect();
+    Ok(LineageReport { id: job.id.clone(), lineage, given })
 }
 
 /// Loads the current lineage of a job's model or answer, including its predecessors.
 ///
 /// # Errors
 /// [`OperationError::Refused`] if the job has no certified round, or the stored data is invalid.
-pub async fn of(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
-    read(store, job, Reading::Whole).await
+pub async fn load_lineage(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
+    read(store, job, ReadMode::Whole).await
 }
 
-/// Loads the lineage for display, reading only the job log lines that are not cached yet. Signed documents use [`of`].
+/// Loads the lineage for display, reading only the job log lines that are not cached yet. Signed documents use
+/// [`load_lineage`].
 ///
 /// # Errors
-/// As [`of`].
-pub async fn shown(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
-    read(store, job, Reading::New).await
+/// As [`load_lineage`].
+pub async fn load_cached(store: &Store, job: &Job) -> Result<Lineage, OperationError> {
+    read(store, job, ReadMode::Incremental).await
 }
 
-async fn read(store: &Store, job: &Job, reading: Reading) -> Result<Lineage, OperationError> {
+async fn read(store: &Store, job: &Job, reading: ReadMode) -> Result<Lineage, OperationError> {
     let withdrawals = store.withdrawals().await?;
     let mut earlier: Vec<StoredJob> = Vec::new();
     let mut next = job.from_job.clone();
     while let Some(id) = next {
         // A viewer of a job may also see its predecessors, because a model never leaves its project.
-        let other = job_names::job(&View::whole(store), &id).await?;
+        let other = job_names::find_by_id(&View::whole(store), &id).await?;
         next = other.from_job.clone();
         earlier.push(other);
     }
     let mut from = None;
     for other in earlier.iter().rev() {
-        from = Some(link(store, other, &withdrawals, from, reading).await?);
+        from = Some(extend_lineage(store, other, &withdrawals, from, reading).await?);
     }
-    link(store, job, &withdrawals, from, reading).await
+    extend_lineage(store, job, &withdrawals, from, reading).await
 }
 
 /// Builds one job's lineage on top of its predecessor's, `from`.
-async fn link(
+async fn extend_lineage(
     store: &Store,
     job: &Job,
     withdrawals: &[StoredWithdrawal],
     from: Option<Lineage>,
-    reading: Reading,
+    reading: ReadMode,
 ) -> Result<Lineage, OperationError> {
-    let planned = planned(job)?;
+    let planned = planned_job(job)?;
     let (archived, attendance);
-    let (seen, present) = if let Some(summary) = ArchiveSummary::from_job(job)? {
+    let (round_count, present) = if let Some(summary) = ArchiveSummary::from_job(job)? {
         archived = summary.rounds_by_agency();
         let present = archived.iter().map(|(agency, rounds)| (agency.as_str(), rounds.as_slice()));
         (summary.rounds, present.collect())
     } else {
-        attendance = Attendance::of(store, &job.id, reading).await?;
-        attendance.before(rounds::behind(store, &job.id, &planned, attendance.last()).await?)
+        attendance = Attendance::load(store, &job.id, reading).await?;
+        attendance
+            .before(rounds::contributing_rounds(store, &job.id, &planned, attendance.last()).await?)
     };
-    if seen == 0 {
+    if round_count == 0 {
         let problem =
             format!("job {} has no certified round yet, and so no model or answer", job.id);
         return Err(OperationError::Refused(problem));
     }
-    let sources = sources::said(store, &job.id).await?;
-    let of_this = withdrawals.iter().filter(|gone| gone.dataset == planned.spec().dataset);
-    let withdrawn: BTreeMap<String, String> =
-        of_this.map(|gone| (gone.agency.clone(), utc_day(gone.at))).collect();
-    Lineage::by_agency(&planned, seen, &present, &sources, &withdrawn, from)
+    let sources = sources::load_statements(store, &job.id).await?;
+    let of_this =
+        withdrawals.iter().filter(|withdrawal| withdrawal.dataset == planned.spec().dataset);
+    let withdrawn: BTreeMap<String, String> = of_this
+        .map(|withdrawal| (withdrawal.agency.clone(), format_utc_date(withdrawal.at)))
+        .collect();
+    Lineage::from_agency_rounds(&planned, round_count, &present, &sources, &withdrawn, from)
         .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
 }
 
@@ -176,27 +184,35 @@ pub(super) async fn attendance_to_archive(
     store: &Store,
     job: &Job,
 ) -> Result<(u32, BTreeMap<String, Vec<u32>>), OperationError> {
-    let attendance = Attendance::of(store, &job.id, Reading::Whole).await?;
-    let behind = rounds::behind_at_most(store, &job.id, &planned(job)?, attendance.last()).await?;
-    let (seen, present) = attendance.before(behind);
-    Ok((seen, present.into_iter().map(|(name, own)| (name.to_owned(), own.to_vec())).collect()))
+    let attendance = Attendance::load(store, &job.id, ReadMode::Whole).await?;
+    let behind =
+        rounds::max_contributing_rounds(store, &job.id, &planned_job(job)?, attendance.last())
+            .await?;
+    let (round_count, present) = attendance.before(behind);
+    Ok((
+        round_count,
+        present.into_iter().map(|(name, own)| (name.to_owned(), own.to_vec())).collect(),
+    ))
 }
 
 /// Returns a model's lineage if any of its datasets has been withdrawn, and `None` otherwise.
 ///
 /// # Errors
-/// As [`of`].
-pub async fn withdrawn(store: &Store, job: &Job) -> Result<Option<Lineage>, OperationError> {
+/// As [`load_lineage`].
+pub async fn load_if_withdrawn(
+    store: &Store,
+    job: &Job,
+) -> Result<Option<Lineage>, OperationError> {
     if store.withdrawals().await?.is_empty() {
         return Ok(None);
     }
-    let lineage = shown(store, job).await?;
-    let is_marked = lineage.in_model().any(|(_, used)| used.withdrawn.is_some());
+    let lineage = load_cached(store, job).await?;
+    let is_marked = lineage.datasets_in_model().any(|(_, used)| used.withdrawn.is_some());
     Ok(is_marked.then_some(lineage))
 }
 
 /// Parses a started job's manifest and derives its plan.
-pub fn planned(job: &Job) -> Result<tributary_job::Job, OperationError> {
+pub fn planned_job(job: &Job) -> Result<tributary_job::Job, OperationError> {
     let refuse = |problem: String| OperationError::Refused(format!("job {}: {problem}", job.id));
     let manifest = job.manifest.as_deref();
     let manifest = manifest.ok_or_else(|| refuse(format!("has not begun: {}", job.reason)))?;
@@ -204,20 +220,24 @@ pub fn planned(job: &Job) -> Result<tributary_job::Job, OperationError> {
 }
 
 /// The job with this hash, which exported models carry.
-async fn by_hash(view: &View, hash: &[u8; 32]) -> Result<StoredJob, OperationError> {
+async fn find_by_hash(view: &View, hash: &[u8; 32]) -> Result<StoredJob, OperationError> {
     let hash = hex::encode(hash);
-    let is_it = |job: &StoredJob| job_names::hash_of(job).as_ref() == Some(&hash);
+    let has_hash = |job: &StoredJob| job_names::hash_of(job).as_ref() == Some(&hash);
     let unknown = || {
         OperationError::Unknown(format!(
             "no job with the hash {hash}: it ran at another aggregator"
         ))
     };
-    view.jobs().await?.into_iter().find(is_it).ok_or_else(unknown)
+    view.jobs().await?.into_iter().find(has_hash).ok_or_else(unknown)
 }
 
-impl Given {
-    fn of(export: &ModelExport) -> Self {
-        Self { sha256: hex::encode(export.sha256), to: export.member.clone(), at: utc(export.at) }
+impl ExportEntry {
+    fn from_export(export: &ModelExport) -> Self {
+        Self {
+            sha256: hex::encode(export.sha256),
+            to: export.member.clone(),
+            at: format_utc(export.at),
+        }
     }
 
     /// The day, `YYYY-MM-DD`.

@@ -10,14 +10,14 @@ use crate::error::OperationError;
 use crate::models::published_sums;
 
 /// The number of log lines per batch in a search.
-const LINES: u64 = 16;
+const BATCH_LINES: u64 = 16;
 
 /// Returns the number of rounds that contributed to a job's exported parameters or answer, given its last certified
 /// round. The state, which may be gigabytes, is not read.
 ///
 /// # Errors
 /// From the store.
-pub(super) async fn behind(
+pub(super) async fn contributing_rounds(
     store: &Store,
     id: &str,
     job: &Job,
@@ -27,15 +27,15 @@ pub(super) async fn behind(
     Ok(job.plan().rounds_behind(completed, &evaluations(store, id, job).await?))
 }
 
-/// As [`behind`], but every round counts if the evaluations that would leave some out are lost. An agency that asks
-/// which models have seen its data must not get too few.
-pub(super) async fn behind_at_most(
+/// As [`contributing_rounds`], but every round counts if the evaluations that would leave some out are lost. An agency
+/// that asks which models have seen its data must not get too few.
+pub(super) async fn max_contributing_rounds(
     store: &Store,
     id: &str,
     job: &Job,
     last: Option<u32>,
 ) -> Result<u32, StoreError> {
-    match behind(store, id, job, last).await {
+    match contributing_rounds(store, id, job, last).await {
         Err(StoreError::BadObject { .. }) => Ok(last.map_or(0, |round| round + 1)),
         found => found,
     }
@@ -46,18 +46,19 @@ pub(super) async fn behind_at_most(
 ///
 /// # Errors
 /// From the store.
-pub(super) async fn have(
+pub(super) async fn has_contributed(
     store: &Store,
     id: &str,
     job: &Job,
     agency: &str,
 ) -> Result<bool, OperationError> {
-    let behind =
-        behind_at_most(store, id, job, store.summed_rounds(id).await?.last().copied()).await?;
-    for first in (0..store.record_length(id).await?).step_by(LINES as usize) {
-        for line in store.record_part(id, first..first + LINES).await? {
-            match round(&line)? {
-                Some((round, _)) if round >= behind => return Ok(false),
+    let round_count =
+        max_contributing_rounds(store, id, job, store.summed_rounds(id).await?.last().copied())
+            .await?;
+    for first in (0..store.job_log_length(id).await?).step_by(BATCH_LINES as usize) {
+        for line in store.job_log_range(id, first..first + BATCH_LINES).await? {
+            match parse_round_entry(&line)? {
+                Some((round, _)) if round >= round_count => return Ok(false),
                 Some((_, survivors)) if survivors.iter().any(|name| name == agency) => {
                     return Ok(true);
                 }
@@ -73,9 +74,11 @@ pub(super) async fn have(
 /// # Errors
 /// From the store.
 pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreError> {
-    for end in (1..=store.record_length(id).await?).rev().step_by(LINES as usize) {
-        for line in store.record_part(id, end.saturating_sub(LINES)..end).await?.iter().rev() {
-            if let Some((round, _)) = round(line)? {
+    for end in (1..=store.job_log_length(id).await?).rev().step_by(BATCH_LINES as usize) {
+        for line in
+            store.job_log_range(id, end.saturating_sub(BATCH_LINES)..end).await?.iter().rev()
+        {
+            if let Some((round, _)) = parse_round_entry(line)? {
                 return Ok(Some(round));
             }
         }
@@ -84,7 +87,7 @@ pub async fn last_round(store: &Store, id: &str) -> Result<Option<u32>, StoreErr
 }
 
 /// Parses the round number and survivors from a job log line. Returns `None` for other kinds of entry.
-pub(super) fn round(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError> {
+pub(super) fn parse_round_entry(line: &str) -> Result<Option<(u32, Vec<String>)>, StoreError> {
     let corrupt = |_| StoreError::Corrupt("record.line");
     let entry: Entry = serde_json::from_str(line).map_err(corrupt)?;
     if entry.kind != KIND_ROUND {
@@ -101,7 +104,7 @@ async fn evaluations(store: &Store, id: &str, job: &Job) -> Result<Vec<Vec<i64>>
     if plan.rules.is_none_or(|rules| rules.keep != Keep::Best) {
         return Ok(Vec::new());
     }
-    Ok(published_sums::in_units(plan, &published_sums::evaluation_sums(store, id, plan).await?))
+    Ok(published_sums::decode_sums(plan, &published_sums::evaluation_sums(store, id, plan).await?))
 }
 
 #[cfg(test)]
@@ -123,7 +126,7 @@ mod tests {
             let entry = Chain::new().append("2026-01-01T00:00:00Z", kind, body, |_| [0; 64]);
             entry.unwrap().to_line().unwrap()
         };
-        for others in [0, LINES - 1, LINES, 2 * LINES + 3] {
+        for others in [0, BATCH_LINES - 1, BATCH_LINES, 2 * BATCH_LINES + 3] {
             let id = format!("job-{others}");
             store.submit(&id, "toy", "", "researcher/ada", 1, None).await.unwrap();
             assert_eq!(last_round(&store, &id).await.unwrap(), None);

@@ -10,14 +10,14 @@ use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
 ///
 /// # Errors
 /// From the store.
-pub async fn said(store: &Store, job: &str) -> Result<Vec<SignedSource>, StoreError> {
+pub async fn load_statements(store: &Store, job: &str) -> Result<Vec<SignedSource>, StoreError> {
     let mut all = Vec::new();
     for source in store.sources(job).await? {
-        let mut source = read(&source)?;
+        let mut source = parse_statement(&source)?;
         if source.card.is_none()
             && let Ok(statement) = serde_json::from_str(&source.statement)
         {
-            source.card = card(store, &statement).await?;
+            source.card = find_card(store, &statement).await?;
         }
         all.push(source);
     }
@@ -29,26 +29,33 @@ pub async fn said(store: &Store, job: &str) -> Result<Vec<SignedSource>, StoreEr
 ///
 /// # Errors
 /// From the store, or if the manifest is malformed.
-pub async fn withdrawn(store: &Store, manifest: &str) -> anyhow::Result<Vec<SignedWithdrawal>> {
+pub async fn load_withdrawals(
+    store: &Store,
+    manifest: &str,
+) -> anyhow::Result<Vec<SignedWithdrawal>> {
     let all = store.withdrawals().await?;
     if all.is_empty() {
         return Ok(Vec::new());
     }
     let job = Job::from_canonical(manifest)?;
-    let signed = |gone: StoredWithdrawal| SignedWithdrawal {
-        agency: gone.agency,
-        dataset: gone.dataset,
-        at: u64::try_from(gone.at).unwrap_or_default(),
-        signature: hex::encode(gone.signature),
+    let signed = |withdrawal: StoredWithdrawal| SignedWithdrawal {
+        agency: withdrawal.agency,
+        dataset: withdrawal.dataset,
+        at: u64::try_from(withdrawal.at).unwrap_or_default(),
+        signature: hex::encode(withdrawal.signature),
     };
-    Ok(all.into_iter().map(signed).filter(|gone| gone.verify_in(&job).is_ok()).collect())
+    Ok(all
+        .into_iter()
+        .map(signed)
+        .filter(|withdrawal| withdrawal.verify_in(&job).is_ok())
+        .collect())
 }
 
 /// Parses a stored source statement.
 ///
 /// # Errors
 /// If it is malformed.
-pub fn read(source: &StoredSource) -> Result<SignedSource, StoreError> {
+pub fn parse_statement(source: &StoredSource) -> Result<SignedSource, StoreError> {
     serde_json::from_str(&source.text).map_err(|_| StoreError::Corrupt("source.text"))
 }
 
@@ -56,7 +63,7 @@ pub fn read(source: &StoredSource) -> Result<SignedSource, StoreError> {
 ///
 /// # Errors
 /// From the store.
-pub async fn card(
+pub async fn find_card(
     store: &Store,
     statement: &SourceStatement,
 ) -> Result<Option<String>, StoreError> {

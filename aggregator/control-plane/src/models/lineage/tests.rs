@@ -11,7 +11,7 @@ use tributary_store::{Commit, JobState, Offer, SignedCard, Store, StoredSource};
 use tributary_wire::control::JobName;
 
 use super::*;
-use crate::fixtures::catalogue::{enrolled, published};
+use crate::fixtures::catalogue::{published_card, store_with_agency};
 
 const JOB: &str = include_str!("../../../../../simulations/scenarios/toy-job.toml");
 
@@ -81,7 +81,7 @@ pub(crate) async fn add(
 }
 
 /// Returns the source statement of `north` for a job, naming this card.
-fn said(job: &Planned, card: &[u8]) -> StoredSource {
+fn source_statement(job: &Planned, card: &[u8]) -> StoredSource {
     let statement = SourceStatement {
         version: SourceStatement::VERSION,
         job: job.hash().to_string(),
@@ -104,8 +104,8 @@ async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_has
     let (_dir, store) = store().await;
     let job = add(&store, "old", None, &[&["north", "east"], &["north"]]).await;
     // The card came after the acceptance.
-    let (card, signature) = published(&key(0), "north", "toy");
-    let commit = Commit { sources: vec![said(&job, &card)], ..Commit::default() };
+    let (card, signature) = published_card(&key(0), "north", "toy");
+    let commit = Commit { sources: vec![source_statement(&job, &card)], ..Commit::default() };
     store.commit("old", &commit).await.unwrap();
     let hash = card_digest(&card).0;
     let offer = Offer { dataset: "toy".into(), records: 100, card: Some(hash) };
@@ -113,8 +113,8 @@ async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_has
     let card = SignedCard { text: String::from_utf8(card).unwrap(), signature };
     assert!(store.put_card("north", "toy", &hash, &card).await.unwrap());
 
-    let traced = Traced::JobHash(job.hash().0);
-    let found: Origin =
+    let traced = LineageSubject::JobHash(job.hash().0);
+    let found: LineageReport =
         serde_json::from_str(&report(&View::whole(&store), &traced).await.unwrap()).unwrap();
     assert_eq!((found.id.as_str(), found.lineage.rounds), ("old", 2));
     let [north, east, south, ..] = &found.lineage.datasets[..] else { panic!("three at least") };
@@ -124,11 +124,13 @@ async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_has
     assert!(card.marking == "CUI//SP-PRVCY" && card.columns.is_empty(), "{card:?}");
     assert_eq!(found.lineage.terms.modifiers, ["NCU"]);
 
-    let unknown =
-        report(&View::whole(&store), &Traced::JobHash([7; 32])).await.unwrap_err().to_string();
+    let unknown = report(&View::whole(&store), &LineageSubject::JobHash([7; 32]))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(unknown.contains("another aggregator"), "{unknown}");
     store.submit("new", "toy", JOB, "local", 9, None).await.unwrap();
-    let waits = Traced::Job(JobName::parse("job", "new".to_owned()).unwrap());
+    let waits = LineageSubject::Job(JobName::parse("job", "new".to_owned()).unwrap());
     assert!(
         report(&View::whole(&store), &waits)
             .await
@@ -151,21 +153,21 @@ async fn a_dataset_is_in_a_model_that_went_on_from_one_with_it() {
     };
     store.put_export(&export).await.unwrap();
     store.put_export(&export).await.unwrap();
-    let given = vec![Given::of(&export); 2];
-    let found = uses(&View::whole(&store), "north", "toy").await.unwrap();
+    let given = vec![ExportEntry::from_export(&export); 2];
+    let found = find_uses(&View::whole(&store), "north", "toy").await.unwrap();
     let expected = [
-        Use { job: "old".into(), through: None, given: Vec::new() },
-        Use { job: "next".into(), through: Some("old".into()), given },
+        DatasetUse { job: "old".into(), through: None, given: Vec::new() },
+        DatasetUse { job: "next".into(), through: Some("old".into()), given },
     ];
     assert_eq!((&found.models[..], found.answers.len()), (&expected[..], 0));
-    let text = text::uses(&found);
+    let text = text::format_uses(&found);
     for words in ["in 2 models and 0 answers", "from old: given to researcher/ada on 1970-01-02"] {
         assert!(text.contains(words), "{text}");
     }
     assert_eq!(text.matches("researcher/ada").count(), 1, "on one day: {text}");
-    assert_eq!(uses(&View::whole(&store), "south", "toy").await.unwrap().models.len(), 1);
+    assert_eq!(find_uses(&View::whole(&store), "south", "toy").await.unwrap().models.len(), 1);
     for (agency, dataset) in [("isle", "toy"), ("north", "other")] {
-        assert!(uses(&View::whole(&store), agency, dataset).await.unwrap().models.is_empty());
+        assert!(find_uses(&View::whole(&store), agency, dataset).await.unwrap().models.is_empty());
     }
 }
 
@@ -175,20 +177,20 @@ async fn a_record_is_read_until_it_says_that_the_dataset_is_in_the_model() {
     add(&store, "old", None, &[&["north", "east"], &["north"]]).await;
     let later = Commit { record: vec![(2, "unreadable".into())], ..Commit::default() };
     store.commit("old", &later).await.unwrap();
-    assert_eq!(uses(&View::whole(&store), "north", "toy").await.unwrap().models.len(), 1);
+    assert_eq!(find_uses(&View::whole(&store), "north", "toy").await.unwrap().models.len(), 1);
     assert!(
-        uses(&View::whole(&store), "south", "toy").await.is_err(),
+        find_uses(&View::whole(&store), "south", "toy").await.is_err(),
         "it is in none of the rounds"
     );
 }
 
 #[tokio::test]
 async fn a_mistyped_dataset_is_not_said_to_be_in_nothing() {
-    let (_dir, store) = enrolled(&key(0)).await;
+    let (_dir, store) = store_with_agency(&key(0)).await;
     let offer = Offer { dataset: "flights".into(), records: 100, card: None };
     store.put_offers("nih", &[offer]).await.unwrap();
     let of = async |dataset: &str| {
-        let traced = Traced::Dataset("nih".parse().unwrap(), dataset.parse().unwrap());
+        let traced = LineageSubject::Dataset("nih".parse().unwrap(), dataset.parse().unwrap());
         report(&View::whole(&store), &traced).await.map_err(|error| error.to_string())
     };
     assert!(of("flights").await.unwrap().contains("\"models\":[]"));
@@ -201,7 +203,7 @@ async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
     let (_dir, store) = store().await;
     add(&store, "old", None, &[&["north", "east"]]).await;
     let job = store.job("old").await.unwrap().unwrap();
-    assert!(withdrawn(&store, &job).await.unwrap().is_none());
+    assert!(load_if_withdrawn(&store, &job).await.unwrap().is_none());
     for (agency, marks) in [("isle", false), ("north", true)] {
         let gone = StoredWithdrawal {
             agency: agency.into(),
@@ -210,11 +212,11 @@ async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
             signature: [0; 64],
         };
         store.put_withdrawal(&gone).await.unwrap();
-        assert_eq!(withdrawn(&store, &job).await.unwrap().is_some(), marks, "{agency}");
+        assert_eq!(load_if_withdrawn(&store, &job).await.unwrap().is_some(), marks, "{agency}");
     }
-    let found = uses(&View::whole(&store), "north", "toy").await.unwrap();
+    let found = find_uses(&View::whole(&store), "north", "toy").await.unwrap();
     assert_eq!(found.withdrawn.as_deref(), Some("1970-01-02"));
-    assert!(text::uses(&found).contains("withdrawn on 1970-01-02"));
+    assert!(text::format_uses(&found).contains("withdrawn on 1970-01-02"));
 }
 
 #[tokio::test]
@@ -232,7 +234,7 @@ async fn evidence_has_the_word_of_those_who_withdrew_the_dataset_of_its_job() {
             .await
             .unwrap();
     }
-    let found = sources::withdrawn(&store, planned.text()).await.unwrap();
+    let found = sources::load_withdrawals(&store, planned.text()).await.unwrap();
     assert!(matches!(&found[..], [one] if one.agency == "north"), "{found:?}");
     let job = store.job("old").await.unwrap().unwrap();
     let files = crate::models::export::evidence(&store, &job).await.unwrap();

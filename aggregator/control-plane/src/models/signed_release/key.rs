@@ -35,12 +35,12 @@ impl Signer {
     ///
     /// # Errors
     /// If it cannot be written as JSON.
-    pub fn vouched(&self) -> anyhow::Result<String> {
+    pub fn certified_key_json(&self) -> anyhow::Result<String> {
         let key = self.key.public_pem();
         let signature = hex::encode(self.identity.sign(&release_key_digest(&key).0));
         let aggregator = self.identity.verifying_key().to_string();
-        let said = json!({ "key": key, "signature": signature, "aggregator": aggregator });
-        Ok(canonical_json(&said)?)
+        let document = json!({ "key": key, "signature": signature, "aggregator": aggregator });
+        Ok(canonical_json(&document)?)
     }
 }
 

@@ -14,7 +14,7 @@ use tributary_model_files::hugging_face;
 use tributary_model_files::provenance::{SIGNED_KEY, release_files, sha256};
 use tributary_secagg::Identity;
 use tributary_store::{Job, Store};
-use tributary_value::calendar::utc;
+use tributary_value::calendar::format_utc;
 
 use crate::models::export::{self, TrainedModel};
 use crate::models::lineage;
@@ -39,13 +39,15 @@ pub async fn files(
     identity: Arc<Identity>,
 ) -> anyhow::Result<FileSender> {
     let TrainedModel { description, model, card, .. } = export::trained_model(store, job).await?;
-    let lineage = lineage::of(store, job).await?;
+    let lineage = lineage::load_lineage(store, job).await?;
     let signer = Signer::open(key, identity)?;
-    let at = utc(unix_now());
+    let at = format_utc(unix_now());
     let make = move || {
         let hash = sha256(&model);
-        let mut files = vec![(SIGNED_KEY.to_owned(), signer.vouched()?.into_bytes())];
-        for (name, file) in hugging_face::files(&model, &description.model, &description.data)? {
+        let mut files = vec![(SIGNED_KEY.to_owned(), signer.certified_key_json()?.into_bytes())];
+        for (name, file) in
+            hugging_face::companion_files(&model, &description.model, &description.data)?
+        {
             files.push((name.to_owned(), file));
         }
         files.push((MODEL.to_owned(), model));
@@ -53,7 +55,7 @@ pub async fn files(
     };
     // Hashing a model of gigabytes takes seconds.
     let (hash, files) = tokio::task::spawn_blocking(make).await??;
-    export::note_export(store, job, &hash, member).await?;
+    export::record_export(store, job, &hash, member).await?;
     let mut sender = FileSender::new(store.clone());
     for (name, content) in files {
         sender.add(name, content);

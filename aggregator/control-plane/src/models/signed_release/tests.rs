@@ -26,7 +26,7 @@ async fn a_release_has_all_its_papers_and_the_aggregator_vouches_for_its_key() {
     for out in ["one", "two"] {
         let out = dir.path().join(out);
         let sent = files(&store, &job, "researcher/ada", &key, identity.clone()).await.unwrap();
-        FileReceiver::new(sent.stream()).signed_release(&out).await.unwrap();
+        FileReceiver::new(sent.stream()).save_signed_release(&out).await.unwrap();
         for name in FILES.into_iter().chain([MODEL, card::JSON, card::MARKDOWN]) {
             assert!(out.join(name).is_file(), "{name}");
         }

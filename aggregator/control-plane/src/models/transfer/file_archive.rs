@@ -23,45 +23,45 @@ static END: [u8; 2 * BLOCK as usize] = [0; 2 * BLOCK as usize];
 pub fn tar(
     files: FileSender,
     folder: String,
-    at: u64,
+    modified_at: u64,
 ) -> (u64, impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static) {
     let all: VecDeque<(String, u64)> =
         files.files().map(|(path, bytes)| (path.to_owned(), bytes)).collect();
     let bytes = all.iter().map(|(_, bytes)| BLOCK + bytes.next_multiple_of(BLOCK)).sum::<u64>();
-    let mut packer = Packer { folder, at, files: all, bytes: 0, left: 0 };
-    let pieces = files.stream().map(move |piece| packer.pack(piece?));
+    let mut packer = Packer { folder, modified_at, files: all, bytes: 0, remaining: 0 };
+    let chunks = files.stream().map(move |chunk| packer.pack(chunk?));
     let end = tokio_stream::once(Ok(Bytes::from_static(&END)));
-    (bytes + 2 * BLOCK, pieces.chain(end))
+    (bytes + 2 * BLOCK, chunks.chain(end))
 }
 
 /// The state of an archive that is being written.
 struct Packer {
     folder: String,
-    at: u64,
+    modified_at: u64,
     /// Files that have not begun.
     files: VecDeque<(String, u64)>,
     /// The current file's size and its remaining bytes.
     bytes: u64,
-    left: u64,
+    remaining: u64,
 }
 
 impl Packer {
     /// Returns a chunk with any header before it and padding after it.
-    fn pack(&mut self, piece: FileChunk) -> anyhow::Result<Bytes> {
-        let mut out = Vec::with_capacity(piece.data.len() + 2 * BLOCK as usize);
-        if self.left == 0 {
-            let next = self.files.pop_front().filter(|(path, _)| *path == piece.path);
-            let (path, bytes) = next.with_context(|| format!("{} was not expected", piece.path))?;
+    fn pack(&mut self, chunk: FileChunk) -> anyhow::Result<Bytes> {
+        let mut out = Vec::with_capacity(chunk.data.len() + 2 * BLOCK as usize);
+        if self.remaining == 0 {
+            let next = self.files.pop_front().filter(|(path, _)| *path == chunk.path);
+            let (path, bytes) = next.with_context(|| format!("{} was not expected", chunk.path))?;
             out.extend_from_slice(self.header(&path, bytes)?.as_bytes());
-            (self.bytes, self.left) = (bytes, bytes);
+            (self.bytes, self.remaining) = (bytes, bytes);
         }
-        let found = piece.data.len() as u64;
-        ensure!(found <= self.left, "{} is longer than expected", piece.path);
-        out.extend_from_slice(&piece.data);
-        self.left -= found;
-        if self.left == 0 {
-            let empty = self.bytes.next_multiple_of(BLOCK) - self.bytes;
-            out.resize(out.len() + empty as usize, 0);
+        let found = chunk.data.len() as u64;
+        ensure!(found <= self.remaining, "{} is longer than expected", chunk.path);
+        out.extend_from_slice(&chunk.data);
+        self.remaining -= found;
+        if self.remaining == 0 {
+            let padding = self.bytes.next_multiple_of(BLOCK) - self.bytes;
+            out.resize(out.len() + padding as usize, 0);
         }
         Ok(out.into())
     }
@@ -75,7 +75,7 @@ impl Packer {
         header.set_mode(0o644);
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mtime(self.at);
+        header.set_mtime(self.modified_at);
         header.set_cksum();
         Ok(header)
     }
@@ -114,9 +114,9 @@ mod tests {
             files.add(path, content(size));
         }
         let folder = "b".repeat(120);
-        let (bytes, pieces) = tar(files, folder.clone(), 86_400);
-        let pieces: Vec<_> = pieces.collect().await;
-        let whole: Vec<u8> = pieces.into_iter().flat_map(Result::unwrap).collect();
+        let (bytes, chunks) = tar(files, folder.clone(), 86_400);
+        let chunks: Vec<_> = chunks.collect().await;
+        let whole: Vec<u8> = chunks.into_iter().flat_map(Result::unwrap).collect();
         assert_eq!(whole.len() as u64, bytes);
         let expected = sizes.map(|(path, size)| (format!("{folder}/{path}"), content(size)));
         assert!(unpacked(&whole) == expected, "another content");

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use tokio_stream::{Stream, StreamExt as _};
 use tributary_evidence::{MANIFEST, RECORD, SOURCES, START, SUMS, WITHDRAWALS};
-use tributary_files::{PartialFile, if_there, save};
+use tributary_files::{PartialFile, if_exists, save};
 use tributary_model_files::provenance::SIGNATURE;
 use tributary_model_files::{card, hugging_face};
 use tributary_wire::control::FileChunk;
@@ -24,67 +24,70 @@ pub const MODEL: &str = "model.safetensors";
 const INCOMPLETE: &str = ".incomplete";
 
 /// Interval between progress messages.
-const PAUSE: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Longest file of a card, bytes.
-const MAX_CARD: usize = 16 << 20;
+const MAX_CARD_BYTES: usize = 16 << 20;
 
 /// The receiving end of a chunked file transfer.
 pub struct FileReceiver {
-    pieces: Pin<Box<dyn Stream<Item = anyhow::Result<FileChunk>> + Send>>,
-    here: u64,
+    chunks: Pin<Box<dyn Stream<Item = anyhow::Result<FileChunk>> + Send>>,
+    received: u64,
     total: Option<u64>,
-    said: Instant,
+    last_report: Instant,
 }
 
 impl FileReceiver {
     /// Creates a receiver for a stream of chunks.
-    pub fn new(pieces: impl Stream<Item = anyhow::Result<FileChunk>> + Send + 'static) -> Self {
-        Self { pieces: Box::pin(pieces), here: 0, total: None, said: Instant::now() }
+    pub fn new(chunks: impl Stream<Item = anyhow::Result<FileChunk>> + Send + 'static) -> Self {
+        Self { chunks: Box::pin(chunks), received: 0, total: None, last_report: Instant::now() }
     }
 
     /// Returns the next chunk, or `None` when the transfer is complete.
-    async fn next(&mut self) -> anyhow::Result<Option<FileChunk>> {
-        let Some(piece) = self.pieces.next().await.transpose()? else {
+    async fn next_chunk(&mut self) -> anyhow::Result<Option<FileChunk>> {
+        let Some(chunk) = self.chunks.next().await.transpose()? else {
             // A connection that a proxy cuts can look like the end of the stream.
-            let (here, total) = (self.here, self.total.unwrap_or(self.here));
-            ensure!(here == total, "the connection ended after {here} of {total} bytes: try again");
+            let (received, total) = (self.received, self.total.unwrap_or(self.received));
+            ensure!(
+                received == total,
+                "the connection ended after {received} of {total} bytes: try again"
+            );
             return Ok(None);
         };
-        self.total = self.total.or(piece.total_bytes);
-        self.here += piece.data.len() as u64;
-        if self.said.elapsed() >= PAUSE {
-            eprintln!("{}", progress(self.here, self.total));
-            self.said = Instant::now();
+        self.total = self.total.or(chunk.total_bytes);
+        self.received += chunk.data.len() as u64;
+        if self.last_report.elapsed() >= PROGRESS_INTERVAL {
+            eprintln!("{}", progress(self.received, self.total));
+            self.last_report = Instant::now();
         }
-        Ok(Some(piece))
+        Ok(Some(chunk))
     }
 
     /// Writes a job's evidence into a folder. Existing evidence there is unchanged until the download is complete.
     ///
     /// # Errors
     /// From the sender or the file system.
-    pub async fn evidence(mut self, out: &Path) -> anyhow::Result<()> {
-        let staged = Staged::within(out)?;
+    pub async fn save_evidence(mut self, out: &Path) -> anyhow::Result<()> {
+        let staged = StagingArea::within(out)?;
         let paths = self.stage(&staged, is_evidence).await?;
         for name in [SOURCES, WITHDRAWALS] {
             if !paths.iter().any(|path| path == name) {
                 // These files are optional, so leftovers from another job could be mistaken for this job's.
-                if_there(fs::remove_file(out.join(name)))
+                if_exists(fs::remove_file(out.join(name)))
                     .with_context(|| format!("replacing the contents of {}", out.display()))?;
             }
         }
         staged.put_in_place(paths, out, MANIFEST)?;
-        make(&out.join(SUMS))
+        create_folder(&out.join(SUMS))
     }
 
     /// Writes a signed release into an empty folder, because its signature must cover every file there.
     ///
     /// # Errors
-    /// As for [`Self::evidence`], and if the folder is not empty.
-    pub async fn signed_release(mut self, out: &Path) -> anyhow::Result<()> {
-        check_free(out)?;
-        let staged = Staged::within(out)?;
+    /// As for [`Self::save_evidence`], and if the folder is not empty.
+    pub async fn save_signed_release(mut self, out: &Path) -> anyhow::Result<()> {
+        check_empty_folder(out)?;
+        let staged = StagingArea::within(out)?;
         // Any file name is safe, because the folder has nothing to overwrite.
         let paths = self.stage(&staged, |path| !path.contains('/')).await?;
         staged.put_in_place(paths, out, SIGNATURE)
@@ -93,12 +96,12 @@ impl FileReceiver {
     /// Writes the wanted files into the staging folder, and returns their paths.
     async fn stage(
         &mut self,
-        staged: &Staged,
+        staged: &StagingArea,
         is_wanted: impl Fn(&str) -> bool,
     ) -> anyhow::Result<Vec<String>> {
         let mut paths: Vec<String> = Vec::new();
         let (mut last, mut file) = (String::new(), None);
-        while let Some(FileChunk { path, data, .. }) = self.next().await? {
+        while let Some(FileChunk { path, data, .. }) = self.next_chunk().await? {
             if path != last {
                 file = None;
                 if is_wanted(&path) {
@@ -118,28 +121,31 @@ impl FileReceiver {
     /// Writes an exported model, with its card and the files beside it by which other software loads it.
     ///
     /// # Errors
-    /// As for [`Self::evidence`].
-    pub async fn model(mut self, out: &Path) -> anyhow::Result<()> {
+    /// As for [`Self::save_evidence`].
+    pub async fn save_model(mut self, out: &Path) -> anyhow::Result<()> {
         let mut model = PartialFile::begin(out)?;
-        let (mut came, mut texts) = (false, BTreeMap::<&str, Vec<u8>>::new());
-        while let Some(FileChunk { path, data, .. }) = self.next().await? {
+        let (mut has_model, mut texts) = (false, BTreeMap::<&str, Vec<u8>>::new());
+        while let Some(FileChunk { path, data, .. }) = self.next_chunk().await? {
             if path == MODEL {
                 model.write(&data)?;
-                came = true;
+                has_model = true;
             }
             // Accept only these names, so that the aggregator cannot choose a local path.
             if let Some(name) = [card::JSON, card::MARKDOWN].into_iter().find(|name| *name == path)
             {
                 let text = texts.entry(name).or_default();
                 text.extend(data);
-                ensure!(text.len() <= MAX_CARD, "received a {name} of more than {MAX_CARD} bytes");
+                ensure!(
+                    text.len() <= MAX_CARD_BYTES,
+                    "received a {name} of more than {MAX_CARD_BYTES} bytes"
+                );
             }
         }
-        if !came {
+        if !has_model {
             bail!("the aggregator sent no model");
         }
         model.finish()?;
-        hugging_face::write_config_of(out)?;
+        hugging_face::write_config_from_metadata(out)?;
         for (name, text) in texts {
             save(&out.with_file_name(name), &text, false)?;
         }
@@ -151,9 +157,9 @@ impl FileReceiver {
 ///
 /// # Errors
 /// If it has files, or cannot be read.
-pub fn check_free(folder: &Path) -> anyhow::Result<()> {
+pub fn check_empty_folder(folder: &Path) -> anyhow::Result<()> {
     let shown = folder.display();
-    let entries = if_there(fs::read_dir(folder)).with_context(|| shown.to_string())?;
+    let entries = if_exists(fs::read_dir(folder)).with_context(|| shown.to_string())?;
     for entry in entries.into_iter().flatten() {
         ensure!(
             entry?.file_name() == INCOMPLETE,
@@ -178,20 +184,20 @@ fn is_evidence(path: &str) -> bool {
 }
 
 /// A staging subfolder, which is removed on drop.
-struct Staged(PathBuf);
+struct StagingArea(PathBuf);
 
-impl Staged {
+impl StagingArea {
     fn within(out: &Path) -> anyhow::Result<Self> {
         let folder = out.join(INCOMPLETE);
         // Remove the leftovers of a killed export.
-        if_there(fs::remove_dir_all(&folder)).with_context(|| folder.display().to_string())?;
-        make(&folder)?;
+        if_exists(fs::remove_dir_all(&folder)).with_context(|| folder.display().to_string())?;
+        create_folder(&folder)?;
         Ok(Self(folder))
     }
 
     fn create(&self, path: &str) -> anyhow::Result<File> {
         let path = self.0.join(path);
-        path.parent().map(make).transpose()?;
+        path.parent().map(create_folder).transpose()?;
         File::create_new(&path).with_context(|| format!("making {}", path.display()))
     }
 
@@ -200,11 +206,11 @@ impl Staged {
     fn put_in_place(self, mut paths: Vec<String>, out: &Path, last: &str) -> anyhow::Result<()> {
         ensure!(paths.iter().any(|path| path == last), "the download lacks {last}");
         paths.sort_by_key(|path| path == last);
-        if_there(fs::remove_file(out.join(last)))
+        if_exists(fs::remove_file(out.join(last)))
             .with_context(|| format!("replacing the contents of {}", out.display()))?;
         for path in paths {
             let to = out.join(&path);
-            to.parent().map(make).transpose()?;
+            to.parent().map(create_folder).transpose()?;
             fs::rename(self.0.join(&path), &to)
                 .with_context(|| format!("putting {} in place", to.display()))?;
         }
@@ -212,26 +218,26 @@ impl Staged {
     }
 }
 
-impl Drop for Staged {
+impl Drop for StagingArea {
     fn drop(&mut self) {
         // The next export removes what this one cannot.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-fn make(folder: &Path) -> anyhow::Result<()> {
+fn create_folder(folder: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))
 }
 
 /// Formats a progress message.
-fn progress(here: u64, total: Option<u64>) -> String {
+fn progress(received: u64, total: Option<u64>) -> String {
     let megabytes = |bytes: u64| bytes / 1_000_000;
     match total {
         Some(total) => {
-            let percent = here.saturating_mul(100) / total.max(1);
-            format!("{} of {} MB ({percent} %)", megabytes(here), megabytes(total))
+            let percent = received.saturating_mul(100) / total.max(1);
+            format!("{} of {} MB ({percent} %)", megabytes(received), megabytes(total))
         }
-        None => format!("{} MB", megabytes(here)),
+        None => format!("{} MB", megabytes(received)),
     }
 }
 
@@ -243,8 +249,8 @@ mod tests {
         Ok(FileChunk { path: path.into(), data: data.into(), total_bytes })
     }
 
-    fn receiver(pieces: Vec<anyhow::Result<FileChunk>>) -> FileReceiver {
-        FileReceiver::new(tokio_stream::iter(pieces))
+    fn receiver(chunks: Vec<anyhow::Result<FileChunk>>) -> FileReceiver {
+        FileReceiver::new(tokio_stream::iter(chunks))
     }
 
     fn names(folder: &Path) -> Vec<String> {
@@ -268,7 +274,7 @@ mod tests {
             ])
         };
         // Older aggregators do not send the total size.
-        whole("b", None).evidence(&out).await.unwrap();
+        whole("b", None).save_evidence(&out).await.unwrap();
         assert_eq!(
             (names(&out), read("sums/0000.bin")),
             (vec![MANIFEST.into(), "sums".into()], "ab".into())
@@ -279,8 +285,8 @@ mod tests {
             vec![piece("rounds.jsonl", "", None)],
             vec![piece(MANIFEST, "{", None), piece("a", "", None), piece(MANIFEST, "}", None)],
         ];
-        for pieces in broken {
-            receiver(pieces).evidence(&out).await.unwrap_err();
+        for chunks in broken {
+            receiver(chunks).save_evidence(&out).await.unwrap_err();
             assert_eq!(
                 (names(&out).len(), read(MANIFEST), read("sums/0000.bin")),
                 (2, "{}".into(), "ab".into())
@@ -288,7 +294,7 @@ mod tests {
         }
         // Files left by an interrupted export do not block a new one.
         fs::create_dir_all(out.join(INCOMPLETE).join("sums")).unwrap();
-        whole("c", Some(4)).evidence(&out).await.unwrap();
+        whole("c", Some(4)).save_evidence(&out).await.unwrap();
         assert_eq!((names(&out).len(), read("sums/0000.bin")), (2, "ac".into()));
     }
 
@@ -299,9 +305,9 @@ mod tests {
         let files =
             [MANIFEST, "rounds.jsonl", "sums/0012.bin", "start/state.bin", "start/manifest.json"];
         let others = ["job.toml", "sums/12.bin", "sums/0012.sh", "start/run", "bin/0012.bin"];
-        let pieces = files.iter().zip(others).flat_map(|(file, other)| [*file, other]);
-        let pieces = pieces.map(|path| piece(path, "theirs", None)).collect();
-        receiver(pieces).evidence(dir.path()).await.unwrap();
+        let chunks = files.iter().zip(others).flat_map(|(file, other)| [*file, other]);
+        let chunks = chunks.map(|path| piece(path, "theirs", None)).collect();
+        receiver(chunks).save_evidence(dir.path()).await.unwrap();
         assert_eq!(fs::read_to_string(dir.path().join("job.toml")).unwrap(), "mine");
         let there = names(dir.path());
         assert_eq!(there, ["job.toml", MANIFEST, "rounds.jsonl", "start", "sums"]);
@@ -317,11 +323,11 @@ mod tests {
             let model = piece(MODEL, "bytes", None);
             receiver(vec![model, piece("../bad", "x", None), piece(last, "signed", None)])
         };
-        whole("prov.json").signed_release(&out).await.unwrap_err();
+        whole("prov.json").save_signed_release(&out).await.unwrap_err();
         assert_eq!(names(&out), [""; 0]);
-        whole(SIGNATURE).signed_release(&out).await.unwrap();
+        whole(SIGNATURE).save_signed_release(&out).await.unwrap();
         assert_eq!(names(&out), [MODEL, SIGNATURE]);
-        let again = whole(SIGNATURE).signed_release(&out).await.unwrap_err().to_string();
+        let again = whole(SIGNATURE).save_signed_release(&out).await.unwrap_err().to_string();
         assert!(again.contains("name a new folder"), "{again}");
     }
 
@@ -332,8 +338,8 @@ mod tests {
         fs::write(&out, "the last one").unwrap();
         let half = vec![piece(MODEL, "half", Some(8)), piece(card::JSON, "{}", None)];
         let none = vec![piece("../model.safetensors", "x", None)];
-        for pieces in [half, none] {
-            receiver(pieces).model(&out).await.unwrap_err();
+        for chunks in [half, none] {
+            receiver(chunks).save_model(&out).await.unwrap_err();
             assert_eq!(fs::read_to_string(&out).unwrap(), "the last one");
             assert_eq!(names(dir.path()), ["heart.safetensors"]);
         }

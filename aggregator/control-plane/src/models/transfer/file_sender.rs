@@ -14,7 +14,7 @@ use tributary_wire::control::FileChunk;
 use tributary_wire::limits::MAX_FILE_CHUNK_BYTES;
 
 /// The number of chunks that are read ahead.
-const AHEAD: usize = 4;
+const READ_AHEAD_CHUNKS: usize = 4;
 
 /// A queue of files to send.
 pub struct FileSender {
@@ -25,15 +25,15 @@ pub struct FileSender {
 struct File {
     path: String,
     /// Bytes that are still to come.
-    left: u64,
+    remaining: u64,
     /// The unsent bytes that are in memory.
     ready: Bytes,
     /// The location of the remaining bytes in the store.
-    stored: Option<Stored>,
+    stored: Option<StoreCursor>,
 }
 
 /// A value in the store, and the number of its part that comes next.
-struct Stored {
+struct StoreCursor {
     job: String,
     value: LargeValue,
     next: u32,
@@ -48,8 +48,8 @@ impl FileSender {
     /// Adds a file that is in memory.
     pub fn add(&mut self, path: impl Into<String>, content: impl Into<Bytes>) {
         let ready = content.into();
-        let left = ready.len() as u64;
-        self.files.push_back(File { path: path.into(), left, ready, stored: None });
+        let remaining = ready.len() as u64;
+        self.files.push_back(File { path: path.into(), remaining, ready, stored: None });
     }
 
     /// Adds a value of a job as a file, if the job has it.
@@ -62,15 +62,15 @@ impl FileSender {
         job: &str,
         value: LargeValue,
     ) -> Result<(), StoreError> {
-        if let Some(left) = self.store.size(job, value).await? {
-            let stored = Some(Stored { job: job.to_owned(), value, next: 0 });
-            self.files.push_back(File { path, left, ready: Bytes::new(), stored });
+        if let Some(remaining) = self.store.size(job, value).await? {
+            let stored = Some(StoreCursor { job: job.to_owned(), value, next: 0 });
+            self.files.push_back(File { path, remaining, ready: Bytes::new(), stored });
         }
         Ok(())
     }
 
     /// Leaves out all files but the one of this path.
-    pub fn keep(&mut self, path: &str) {
+    pub fn retain_only(&mut self, path: &str) {
         self.files.retain(|file| file.path == path);
     }
 
@@ -81,24 +81,24 @@ impl FileSender {
 
     /// Returns the path and size of each file, in sending order.
     pub fn files(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.files.iter().map(|file| (file.path.as_str(), file.left))
+        self.files.iter().map(|file| (file.path.as_str(), file.remaining))
     }
 
     /// Streams the chunks from a task that ends when the receiver is dropped, or after the first error.
     pub fn stream(mut self) -> ReceiverStream<anyhow::Result<FileChunk>> {
-        let (to_line, pieces) = mpsc::channel(AHEAD);
-        let mut total_bytes = Some(self.files.iter().map(|file| file.left).sum());
+        let (sender, chunks) = mpsc::channel(READ_AHEAD_CHUNKS);
+        let mut total_bytes = Some(self.files.iter().map(|file| file.remaining).sum());
         tokio::spawn(async move {
             while let Some(next) = self.next().await.transpose() {
                 let total_bytes = total_bytes.take();
                 let next = next.map(|(path, data)| FileChunk { path, data, total_bytes });
                 let failed = next.is_err();
-                if to_line.send(next).await.is_err() || failed {
+                if sender.send(next).await.is_err() || failed {
                     return;
                 }
             }
         });
-        ReceiverStream::new(pieces)
+        ReceiverStream::new(chunks)
     }
 
     /// Returns the next chunk with its file's path. An empty file yields one empty chunk.
@@ -109,16 +109,16 @@ impl FileSender {
             stored.next += 1;
             file.ready = part.unwrap_or_default().into();
             let found = file.ready.len() as u64;
-            let fits = found <= file.left && (found > 0 || file.left == 0);
+            let fits = found <= file.remaining && (found > 0 || file.remaining == 0);
             ensure!(fits, "{} changed while it was being read", file.path);
         }
-        let piece = file.ready.split_to(file.ready.len().min(MAX_FILE_CHUNK_BYTES)).to_vec();
-        file.left = file.left.saturating_sub(piece.len() as u64);
+        let chunk = file.ready.split_to(file.ready.len().min(MAX_FILE_CHUNK_BYTES)).to_vec();
+        file.remaining = file.remaining.saturating_sub(chunk.len() as u64);
         let path = file.path.clone();
-        if file.left > 0 {
+        if file.remaining > 0 {
             self.files.push_front(file);
         }
-        Ok(Some((path, piece)))
+        Ok(Some((path, chunk)))
     }
 }
 
@@ -150,16 +150,16 @@ mod tests {
         sender.add_stored("state".into(), "j", LargeValue::State).await.unwrap();
         sender.add_stored("none".into(), "j", LargeValue::Sum(7)).await.unwrap();
         sender.add_stored("sum".into(), "j", LargeValue::Sum(0)).await.unwrap();
-        let pieces: Vec<_> = sender.stream().collect().await;
-        let pieces: Vec<FileChunk> = pieces.into_iter().map(Result::unwrap).collect();
-        assert!(pieces.iter().all(|piece| piece.data.len() <= MAX_FILE_CHUNK_BYTES));
-        assert_eq!(pieces[0].total_bytes, Some((4 + state + sum) as u64));
-        assert!(pieces[1..].iter().all(|piece| piece.total_bytes.is_none()));
+        let chunks: Vec<_> = sender.stream().collect().await;
+        let chunks: Vec<FileChunk> = chunks.into_iter().map(Result::unwrap).collect();
+        assert!(chunks.iter().all(|chunk| chunk.data.len() <= MAX_FILE_CHUNK_BYTES));
+        assert_eq!(chunks[0].total_bytes, Some((4 + state + sum) as u64));
+        assert!(chunks[1..].iter().all(|chunk| chunk.total_bytes.is_none()));
         let mut files: Vec<(&str, Vec<u8>)> = Vec::new();
-        for piece in &pieces {
-            match files.last_mut().filter(|(path, _)| *path == piece.path) {
-                Some((_, file)) => file.extend(&piece.data),
-                None => files.push((piece.path.as_str(), piece.data.clone())),
+        for chunk in &chunks {
+            match files.last_mut().filter(|(path, _)| *path == chunk.path) {
+                Some((_, file)) => file.extend(&chunk.data),
+                None => files.push((chunk.path.as_str(), chunk.data.clone())),
             }
         }
         let sizes: Vec<_> = files.iter().map(|(path, file)| (*path, file.len())).collect();
@@ -177,8 +177,8 @@ mod tests {
         sender.add_stored("state".into(), "j", LargeValue::State).await.unwrap();
         let certified = Some(CertifiedState { round: 1, bytes: vec![7; 9], certificate: vec![1] });
         store.commit("j", &Commit { certified, ..Commit::default() }).await.unwrap();
-        let pieces: Vec<_> = sender.stream().collect().await;
-        let last = pieces.last().unwrap().as_ref().unwrap_err().to_string();
+        let chunks: Vec<_> = sender.stream().collect().await;
+        let last = chunks.last().unwrap().as_ref().unwrap_err().to_string();
         assert!(last.contains("changed while"), "{last}");
     }
 }

@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use tributary_job::catalogue::Limits;
-use tributary_job::draft::{DEFAULT_FAMILY, Draft, Promise};
-use tributary_job::spec::{FeatureSpec, STAND_IN_RECORDS, SecureAggregationSpec};
+use tributary_job::draft::{DEFAULT_FAMILY, Draft, EpsilonTarget};
+use tributary_job::spec::{FeatureSpec, PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
 
-use super::{Scope, Wish, of_dataset};
+use super::{DraftRequest, Scope, dataset_entries};
 use crate::planning::forecast::{self, Allowance, Finding};
-use crate::studies::catalogue_text::grouped;
+use crate::studies::catalogue_text::group_by_key;
 
 /// The share of a limit on several jobs that one draft plans for. Agencies count a job at their own delta, and a little
 /// above its plan.
@@ -36,7 +36,7 @@ pub(super) enum Attempt {
 
 /// The settings of a draft that limits can change.
 pub(super) struct Fitting<'a> {
-    wish: &'a Wish,
+    wish: &'a DraftRequest,
     scope: &'a Scope<'a>,
     limits: Vec<Limits>,
     allowances: Vec<Allowance>,
@@ -53,12 +53,12 @@ pub(super) struct Fitting<'a> {
 impl<'a> Fitting<'a> {
     /// The settings that follow from the limits without a plan.
     pub(super) fn new(
-        wish: &'a Wish,
+        wish: &'a DraftRequest,
         scope: &'a Scope<'a>,
         agencies: &[String],
         delta: f64,
     ) -> Self {
-        let own = of_dataset(scope.entries, &wish.dataset);
+        let own = dataset_entries(scope.entries, &wish.dataset);
         let own =
             own.filter(|entry| agencies.iter().any(|name| name == entry.report.agency.as_str()));
         let limits: Vec<Limits> = own.filter_map(|entry| entry.limits()).collect();
@@ -119,7 +119,7 @@ impl<'a> Fitting<'a> {
         }
         let certain = findings.iter().filter(|finding| finding.is_certain);
         let refusing =
-            grouped(certain.map(|finding| (finding.agency.clone(), finding.text.as_str())));
+            group_by_key(certain.map(|finding| (finding.agency.clone(), finding.text.as_str())));
         if !refusing.is_empty() {
             let joined = refusing.into_iter().map(|(agency, texts)| (agency, texts.join("; ")));
             return Ok(Attempt::RefusedBy(joined.collect()));
@@ -155,7 +155,8 @@ impl<'a> Fitting<'a> {
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if let Some(reason) = &self.epsilon_reason {
-            notes.push(format!("note: epsilon is {}, to fit {reason}", Promise(self.epsilon)));
+            notes
+                .push(format!("note: epsilon is {}, to fit {reason}", EpsilonTarget(self.epsilon)));
         }
         if self.wish.family.is_none()
             && self.wish.tuning.base.is_none()
@@ -179,7 +180,7 @@ impl<'a> Fitting<'a> {
         if let Some(status) = self.scope.study.filter(|_| self.scope.is_study_implied) {
             notes.push(format!(
                 "note: it runs under your study only with `--study {}`",
-                status.short()
+                status.short_hash()
             ));
         }
         notes
@@ -210,19 +211,19 @@ impl<'a> Fitting<'a> {
         };
         self.wish.learning_curve
             && self.wish.duration.is_none()
-            && Operation::usual().into_iter().filter(|kind| kind.measures()).all(is_allowed)
+            && Operation::usual().into_iter().filter(|kind| kind.is_evaluation()).all(is_allowed)
     }
 
     /// The job as it would be settled when it is submitted, and the declared records of its agencies.
     fn settle(&self, text: &str) -> Result<(JobSpec, Vec<u64>), String> {
         let spec = parse(text)?;
         let records = |agency: &String| {
-            let mut entries = of_dataset(self.scope.entries, &self.wish.dataset);
+            let mut entries = dataset_entries(self.scope.entries, &self.wish.dataset);
             let entry = entries.find(|entry| entry.report.agency.as_str() == agency);
-            entry.map_or(STAND_IN_RECORDS, |entry| entry.report.declared_records)
+            entry.map_or(PLACEHOLDER_RECORDS, |entry| entry.report.declared_records)
         };
         let declared: Vec<u64> = spec.agencies.iter().map(records).collect();
-        Ok((spec.settled(&declared), declared))
+        Ok((spec.with_resolved_defaults(&declared), declared))
     }
 
     fn plan(&self, text: &str) -> Result<(JobSpec, Plan), String> {
@@ -234,8 +235,8 @@ impl<'a> Fitting<'a> {
     /// Leaves out the features that the study does not name. Returns a warning if the job has to read other columns anyway.
     fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
-        let mut beside = status.study.columns_beside(&parse(text)?, self.wish.person.as_deref());
-        let (left_out, short) = (&mut draft.left_out, status.short());
+        let mut beside = status.study.uncovered_columns(&parse(text)?, self.wish.person.as_deref());
+        let (left_out, short) = (&mut draft.left_out, status.short_hash());
         draft.features.retain(|feature| {
             let (FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. }) =
                 feature
@@ -263,7 +264,7 @@ impl<'a> Fitting<'a> {
 
     fn check_study_operations(&self, plan: &Plan) -> Result<(), String> {
         let Some(status) = self.scope.named_study() else { return Ok(()) };
-        let short = status.short();
+        let short = status.short_hash();
         if self.epsilon.is_none() {
             return Err(format!(
                 "study {short} has a limit in epsilon, so its jobs need an epsilon"
@@ -324,10 +325,10 @@ fn parse(text: &str) -> Result<JobSpec, String> {
 }
 
 /// A study that was not named only shapes the default epsilon.
-fn allowances(wish: &Wish, scope: &Scope<'_>) -> Vec<Allowance> {
+fn allowances(wish: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
     let study = scope.study.filter(|_| !scope.is_study_implied || wish.epsilon.is_none());
     let study = study.map(|status| Allowance {
-        name: format!("study {}", status.short()),
+        name: format!("study {}", status.short_hash()),
         epsilon: status.study.epsilon,
         spending: scope.spending.filter(|_| !scope.is_study_implied).cloned().unwrap_or_default(),
     });

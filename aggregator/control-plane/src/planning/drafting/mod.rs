@@ -4,32 +4,32 @@
 //! thresholds are fitted to the published limits, the study and the project.
 
 mod fitting;
-mod joined;
+mod merged_column;
 
 use std::collections::BTreeMap;
 
 use tributary_job::catalogue::{ColumnCard, DatasetCard};
 use tributary_job::draft::{
-    Ask, Decision, Draft, Kind, Promise, Target, Texts, Topic, TuningDraft, name_of, up_to,
-    usual_delta,
+    Ask, Decision, Draft, EpsilonTarget, Kind, Target, Texts, Topic, TuningDraft, default_delta,
+    intervals_up_to, sanitise_name,
 };
 use tributary_job::spec::BoundsFrom;
 use tributary_process::shell::quoted;
 use tributary_settings::nearest::nearest;
 
 use self::fitting::{Attempt, Fitting};
-use self::joined::{Joined, feature, joined, learned, other_kind};
+use self::merged_column::{MergedColumn, derive_target, feature, merge_columns, other_kind};
 use crate::catalogue::Entry;
 use crate::planning::forecast::Spending;
 use crate::projects::ProjectStatus;
 use crate::studies::{StudyStatus, refusal_at};
 
 /// Minimum number of agencies in a job.
-const LEAST: usize = 3;
+const MIN_AGENCIES: usize = 3;
 
 /// A researcher's options for a drafted job.
 #[derive(Debug, Clone, Default)]
-pub struct Wish {
+pub struct DraftRequest {
     /// The dataset, by the name that agencies have for it.
     pub dataset: String,
     /// The column to predict.
@@ -51,7 +51,7 @@ pub struct Wish {
     pub ignore: Vec<String>,
     /// Privacy parameter epsilon, or `none` for a model without differential privacy. The default is the largest value
     /// that fits, up to 2.
-    pub epsilon: Option<Promise>,
+    pub epsilon: Option<EpsilonTarget>,
     /// The only columns that may be features; all if it is empty.
     pub columns: Vec<String>,
     /// Whether records are held out to measure the model during training.
@@ -104,10 +104,10 @@ impl Tuning {
 }
 
 /// Columns by lowercase name, each with its first spelling and every agency's description.
-type Described<'a> = BTreeMap<String, (&'a str, Vec<(&'a str, &'a ColumnCard)>)>;
+type ColumnDescriptions<'a> = BTreeMap<String, (&'a str, Vec<(&'a str, &'a ColumnCard)>)>;
 
 /// The entries of a dataset, by the name that agencies have for it.
-pub fn of_dataset<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = &'a Entry> {
+pub fn dataset_entries<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = &'a Entry> {
     entries.iter().filter(move |e| e.report.dataset.as_str().eq_ignore_ascii_case(name))
 }
 
@@ -117,25 +117,26 @@ pub fn of_dataset<'a>(entries: &'a [Entry], name: &str) -> impl Iterator<Item = 
 /// If no agency offers the dataset, or fewer than three describe the target and would accept the job; says what each of
 /// them lacks.
 pub fn write(
-    wish: &Wish,
+    request: &DraftRequest,
     scope: &Scope<'_>,
     ask: Ask<'_>,
 ) -> Result<(String, Vec<String>), String> {
     let mut entries = scope.entries.to_vec();
     if let Some(status) = scope.project {
-        entries.retain(|e| status.project.has(e.report.agency.as_str(), e.report.dataset.as_str()));
+        entries
+            .retain(|e| status.project.covers(e.report.agency.as_str(), e.report.dataset.as_str()));
     }
     let mut refusing = BTreeMap::new();
     if let Some(status) = scope.named_study() {
-        check_study(status, &wish.dataset)?;
-        refusing.extend(of_dataset(&entries, &wish.dataset).filter_map(|entry| {
+        check_study(status, &request.dataset)?;
+        refusing.extend(dataset_entries(&entries, &request.dataset).filter_map(|entry| {
             let agency = entry.report.agency.as_str();
             Some((agency.to_owned(), refusal_at(status, agency, entry.card.as_ref())?))
         }));
     }
     // Each attempt that fails leaves out at least one more agency.
     loop {
-        match attempt(wish, &Scope { entries: &entries, ..*scope }, &refusing, &mut *ask)? {
+        match attempt(request, &Scope { entries: &entries, ..*scope }, &refusing, &mut *ask)? {
             Attempt::Fits(text, notes) => return Ok((text, notes)),
             Attempt::RefusedBy(agencies) => refusing.extend(agencies),
         }
@@ -150,9 +151,9 @@ impl<'a> Scope<'a> {
 }
 
 fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
-    let (short, about) = (status.short(), &status.study.dataset);
+    let (short, about) = (status.short_hash(), &status.study.dataset);
     if status.is_over {
-        return Err(format!("study {short} has ended: {}", status.in_short()));
+        return Err(format!("study {short} has ended: {}", status.summary()));
     }
     if !about.eq_ignore_ascii_case(dataset) {
         return Err(format!(
@@ -164,19 +165,19 @@ fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
 
 /// Drafts the job for all agencies but those in `refusing`, which has the reason for each.
 fn attempt(
-    wish: &Wish,
+    request: &DraftRequest,
     scope: &Scope<'_>,
     refusing: &BTreeMap<String, String>,
     ask: Ask<'_>,
 ) -> Result<Attempt, String> {
     let entries = scope.entries;
-    let mut own = of_dataset(entries, &wish.dataset).peekable();
+    let mut own = dataset_entries(entries, &request.dataset).peekable();
     if own.peek().is_none() {
         let names = entries.iter().map(|entry| entry.report.dataset.as_str());
-        let meant = nearest(&wish.dataset, names).map(|name| format!(" Did you mean {name:?}?"));
+        let meant = nearest(&request.dataset, names).map(|name| format!(" Did you mean {name:?}?"));
         return Err(format!(
             "no agency offers a dataset {:?}.{} `aggregator catalogue search` lists the available datasets",
-            wish.dataset,
+            request.dataset,
             meant.unwrap_or_default()
         ));
     }
@@ -184,40 +185,42 @@ fn attempt(
     for entry in own {
         let agency = entry.report.agency.as_str();
         let why = match &entry.card {
-            Some(card) => match lacks(card, wish).or_else(|| refusing.get(agency).cloned()) {
-                Some(why) => why,
-                None => {
-                    cards.push((agency, entry.report.declared_records, card));
-                    continue;
+            Some(card) => {
+                match exclusion_reason(card, request).or_else(|| refusing.get(agency).cloned()) {
+                    Some(why) => why,
+                    None => {
+                        cards.push((agency, entry.report.declared_records, card));
+                        continue;
+                    }
                 }
-            },
+            }
             None => "it publishes no card".to_owned(),
         };
         notes.push(format!("without {agency}: {why}"));
     }
-    if cards.len() < LEAST {
+    if cards.len() < MIN_AGENCIES {
         let reasons: String = notes.iter().map(|note| format!("\n  {note}")).collect();
         let accept = if refusing.is_empty() { "" } else { " and would accept the job" };
         return Err(format!(
-            "{} agencies describe {:?} of the dataset {:?}{accept}, and a job needs {LEAST}: `aggregator catalogue \
-             search` lists the available datasets{reasons}",
+            "{} agencies describe {:?} of the dataset {:?}{accept}, and a job needs {MIN_AGENCIES}: `aggregator \
+             catalogue search` lists the available datasets{reasons}",
             cards.len(),
-            wish.target,
-            wish.dataset
+            request.target,
+            request.dataset
         ));
     }
     let records = cards.iter().fold(0u64, |sum, (_, records, _)| sum.saturating_add(*records));
     let first =
-        cards.first().map_or(wish.dataset.as_str(), |(_, _, card)| card.facts.dataset.as_str());
+        cards.first().map_or(request.dataset.as_str(), |(_, _, card)| card.facts.dataset.as_str());
     let origin =
         format!("Written by `aggregator job new` from the cards of {} agencies.", cards.len());
     let agencies: Vec<String> = cards.iter().map(|(agency, ..)| (*agency).to_owned()).collect();
-    let fitting = Fitting::new(wish, scope, &agencies, usual_delta(records));
-    let (dataset, delta, epsilon) = (name_of(first), fitting.delta, fitting.epsilon);
+    let fitting = Fitting::new(request, scope, &agencies, default_delta(records));
+    let (dataset, delta, epsilon) = (sanitise_name(first), fitting.delta, fitting.epsilon);
     let notes = notes.iter().map(|note| format!("note: {note}"));
-    if let Some(base) = wish.tuning.base.clone() {
+    if let Some(base) = request.tuning.base.clone() {
         let (texts, context, person) =
-            (wish.tuning.texts(&wish.target), wish.tuning.context, wish.person.clone());
+            (request.tuning.texts(&request.target), request.tuning.context, request.person.clone());
         let draft =
             TuningDraft { origin, dataset, agencies, base, texts, context, person, epsilon, delta };
         let pin = "Before you submit it, pin its base: `simulate pin JOB.toml --out pinned.toml`."
@@ -225,30 +228,36 @@ fn attempt(
         let notes = notes.chain(fitting.notes()).chain([draft.texts.describe(), pin]);
         return Ok(Attempt::Fits(fitting.complete(&draft.to_toml()), notes.collect()));
     }
-    let columns = described(cards.iter().map(|(agency, _, card)| (*agency, *card)));
+    let columns = group_columns(cards.iter().map(|(agency, _, card)| (*agency, *card)));
     let is = |key: &str, name: &str| key == name.to_lowercase();
-    if let Some(name) = wish.ignore.iter().find(|name| !columns.contains_key(&name.to_lowercase()))
+    if let Some(name) =
+        request.ignore.iter().find(|name| !columns.contains_key(&name.to_lowercase()))
     {
         return Err(format!("no card describes {name:?}, which --ignore names"));
     }
     let (mut features, mut left_out) = (Vec::new(), Vec::new());
     let (mut target, mut duration, mut exposure) = (None, None, None);
     for (key, (name, own)) in &columns {
-        let joined = if own.len() < cards.len() { Err(missing(own, &cards)) } else { joined(own) };
+        let joined = if own.len() < cards.len() {
+            Err(describe_missing_column(own, &cards))
+        } else {
+            merge_columns(own)
+        };
         let named = |why: String| format!("column {name:?}: {why}");
-        if is(key, &wish.target) {
+        if is(key, &request.target) {
             target = Some((*name, joined.map_err(named)?));
-        } else if wish.duration.as_ref().is_some_and(|duration| is(key, duration)) {
+        } else if request.duration.as_ref().is_some_and(|duration| is(key, duration)) {
             duration = Some((*name, joined.map_err(named)?));
-        } else if wish.person.as_ref().is_some_and(|person| is(key, person)) {
+        } else if request.person.as_ref().is_some_and(|person| is(key, person)) {
             left_out.push(((*name).to_owned(), "identifies the person".to_owned()));
-        } else if wish.exposure.as_ref().is_some_and(|exposure| is(key, exposure)) {
+        } else if request.exposure.as_ref().is_some_and(|exposure| is(key, exposure)) {
             exposure = Some((*name, joined.map_err(named)?));
-            left_out
-                .push(((*name).to_owned(), "holds the exposure".to_owned()));
-        } else if wish.ignore.iter().any(|ignored| is(key, ignored)) {
+            left_out.push(((*name).to_owned(), "holds the exposure".to_owned()));
+        } else if request.ignore.iter().any(|ignored| is(key, ignored)) {
             left_out.push(((*name).to_owned(), "is ignored on request".to_owned()));
-        } else if !wish.columns.is_empty() && !wish.columns.iter().any(|chosen| is(key, chosen)) {
+        } else if !request.columns.is_empty()
+            && !request.columns.iter().any(|chosen| is(key, chosen))
+        {
             left_out.push(((*name).to_owned(), "was not chosen".to_owned()));
         } else {
             match joined {
@@ -257,24 +266,27 @@ fn attempt(
             }
         }
     }
-    let (column, target) = target.ok_or_else(|| format!("no card describes {:?}", wish.target))?;
-    let exposure = match (&wish.exposure, exposure) {
+    let (column, target) =
+        target.ok_or_else(|| format!("no card describes {:?}", request.target))?;
+    let exposure = match (&request.exposure, exposure) {
         (None, _) => None,
-        (Some(_), Some((name, Joined::Number { max, .. }))) if max > 0.0 => Some(name.to_owned()),
+        (Some(_), Some((name, MergedColumn::Number { max, .. }))) if max > 0.0 => {
+            Some(name.to_owned())
+        }
         (Some(name), Some(_)) => {
             return Err(format!("{name:?} has no numbers above 0, which an exposure requires"));
         }
         (Some(name), None) => return Err(format!("no card describes {name:?}, the exposure")),
     };
-    let other_kind = other_kind(&target, wish);
-    let mut target = learned((column, target), wish, exposure, ask)?;
-    if let Some(wanted) = &wish.duration {
+    let other_kind = other_kind(&target, request);
+    let mut target = derive_target((column, target), request, exposure, ask)?;
+    if let Some(wanted) = &request.duration {
         let (name, ends) = match duration {
-            Some((name, Joined::Number { max, .. })) => (name, up_to(max)),
+            Some((name, MergedColumn::Number { max, .. })) => (name, intervals_up_to(max)),
             Some((name, _)) => return Err(format!("{name:?} is not numeric on the cards")),
             None => return Err(format!("no card describes {wanted:?}")),
         };
-        target = target.at_time(name, ends).map_err(|why| format!("{column:?} {why}"))?;
+        target = target.with_duration(name, ends).map_err(|why| format!("{column:?} {why}"))?;
     }
     let mut draft = Draft {
         origin,
@@ -285,7 +297,7 @@ fn attempt(
         features,
         bounds_from: BoundsFrom::Public,
         left_out,
-        person: wish.person.clone(),
+        person: request.person.clone(),
         epsilon,
         delta,
         records,
@@ -310,30 +322,36 @@ fn decisions(draft: &Draft, other_kind: Option<&str>) -> Vec<Decision> {
 }
 
 /// Returns the reason, if any, why a dataset cannot take part.
-fn lacks(card: &DatasetCard, wish: &Wish) -> Option<String> {
+fn exclusion_reason(card: &DatasetCard, request: &DraftRequest) -> Option<String> {
     let target =
-        |(name, _): &(&String, &ColumnCard)| name.to_lowercase() == wish.target.to_lowercase();
+        |(name, _): &(&String, &ColumnCard)| name.to_lowercase() == request.target.to_lowercase();
     match card.columns.iter().find(target) {
         None => {
             let names = card.columns.iter().filter(|(_, column)| !column.hidden);
-            let meant = nearest(&wish.target, names.map(|(name, _)| name.as_str()));
+            let meant = nearest(&request.target, names.map(|(name, _)| name.as_str()));
             let meant = meant.map(|name| format!(", but {name:?}")).unwrap_or_default();
-            return Some(format!("its card does not describe {:?}{meant}", wish.target));
+            return Some(format!("its card does not describe {:?}{meant}", request.target));
         }
-        Some((_, column)) if column.hidden => return Some(format!("it hides {:?}", wish.target)),
+        Some((_, column)) if column.hidden => {
+            return Some(format!("it hides {:?}", request.target));
+        }
         _ => {}
     }
     let protects_persons = card.facts.unit == "person";
-    (protects_persons && wish.person.is_none() && wish.epsilon.unwrap_or_default().0.is_some())
-        .then(|| {
-            "its budget protects each person: --person names the column that identifies the person"
-                .to_owned()
-        })
+    (protects_persons
+        && request.person.is_none()
+        && request.epsilon.unwrap_or_default().0.is_some())
+    .then(|| {
+        "its budget protects each person: --person names the column that identifies the person"
+            .to_owned()
+    })
 }
 
 /// Groups the cards' columns by lowercase name.
-fn described<'a>(cards: impl Iterator<Item = (&'a str, &'a DatasetCard)>) -> Described<'a> {
-    let mut columns = Described::new();
+fn group_columns<'a>(
+    cards: impl Iterator<Item = (&'a str, &'a DatasetCard)>,
+) -> ColumnDescriptions<'a> {
+    let mut columns = ColumnDescriptions::new();
     for (agency, card) in cards {
         for (name, column) in &card.columns {
             let (_, own) = columns.entry(name.to_lowercase()).or_insert((name, Vec::new()));
@@ -343,7 +361,10 @@ fn described<'a>(cards: impl Iterator<Item = (&'a str, &'a DatasetCard)>) -> Des
     columns
 }
 
-fn missing(own: &[(&str, &ColumnCard)], cards: &[(&str, u64, &DatasetCard)]) -> String {
+fn describe_missing_column(
+    own: &[(&str, &ColumnCard)],
+    cards: &[(&str, u64, &DatasetCard)],
+) -> String {
     let others = cards.iter().map(|(agency, ..)| *agency);
     let others = others.filter(|agency| own.iter().all(|(known, _)| known != agency));
     format!("not on the card of {}", others.collect::<Vec<_>>().join(", "))

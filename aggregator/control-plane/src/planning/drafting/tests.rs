@@ -1,7 +1,7 @@
 //! Tests of jobs drafted from dataset cards, read back with the job file parser.
 
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{Facts, Limits};
+use tributary_job::catalogue::{Limits, RegistrationFacts};
 use tributary_job::spec::{FeatureSpec, LabelValues, PrivacyMode, Transform};
 use tributary_wire::control::CatalogueEntry;
 
@@ -15,7 +15,7 @@ const CARD: &str = "title = \"Flights\"\ndescription = \"x\"\ncontact = { name =
                     [columns.day]\ndate = { min = \"2013-01-01\", max = \"2013-12-31\" }\n";
 
 fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
-    let facts = Facts {
+    let facts = RegistrationFacts {
         agency: agency.into(),
         dataset: "flights".into(),
         records: 20_000,
@@ -36,13 +36,13 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
     Entry { report, card }
 }
 
-fn wish(target: &str) -> Wish {
+fn wish(target: &str) -> DraftRequest {
     let (dataset, family) = ("Flights".into(), Some("mlp".into()));
-    Wish { dataset, target: target.into(), family, ..Wish::default() }
+    DraftRequest { dataset, target: target.into(), family, ..DraftRequest::default() }
 }
 
 /// Drafts the job without a terminal.
-fn write(wish: &Wish, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
+fn write(wish: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
     super::write(wish, &Scope { entries, ..Scope::default() }, &mut |_| None)
 }
 
@@ -53,7 +53,7 @@ fn port(values: &str) -> String {
 #[test]
 fn a_time_to_an_event_is_told_apart_up_to_the_longest_that_agencies_publish() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"EWR\"")), "record"));
-    let with = |duration: &str| Wish {
+    let with = |duration: &str| DraftRequest {
         duration: Some(duration.into()),
         family: Some("trees".into()),
         ..wish("late")
@@ -119,11 +119,13 @@ fn too_few_agencies_are_told_why() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"x\"")), "record"));
     let error = write(&wish("lat"), &entries).unwrap_err();
     assert!(error.contains("ua: its card does not describe \"lat\", but \"Late\""), "{error}");
-    let other = Wish { dataset: "flihgts".into(), ..wish("late") };
+    let other = DraftRequest { dataset: "flihgts".into(), ..wish("late") };
     let error = write(&other, &entries).unwrap_err();
     assert!(error.contains("no agency offers") && error.contains("mean \"flights\"?"), "{error}");
     assert!(write(&wish("tail"), &entries).unwrap_err().contains("it hides"));
-    assert!(write(&wish("port"), &entries).unwrap_err().contains("classification needs at least two"));
+    assert!(
+        write(&wish("port"), &entries).unwrap_err().contains("classification needs at least two")
+    );
     assert!(write(&wish("day"), &entries).unwrap_err().contains("holds dates"));
 }
 
@@ -133,7 +135,7 @@ fn numbers_may_be_counts_in_an_exposure() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(hours), "record"));
     let label = |target: &str, kind, exposure: Option<&str>| {
         let exposure = exposure.map(str::to_owned);
-        let wish = Wish { kind, exposure, ..wish(target) };
+        let wish = DraftRequest { kind, exposure, ..wish(target) };
         write(&wish, &entries).map(|(text, _)| JobSpec::from_toml(&text).unwrap().data)
     };
     let found = label("distance", None, None).unwrap();
@@ -141,7 +143,11 @@ fn numbers_may_be_counts_in_an_exposure() {
     let found = label("distance", None, Some("Hours")).unwrap();
     assert_eq!(found.label.values, LabelValues::Count { max: 5000.0 });
     assert_eq!((found.label.exposure.as_deref(), found.features.len()), (Some("hours"), 1));
-    assert!(label("distance", Some(Kind::Classes), None).unwrap_err().contains("needs a list of values"));
+    assert!(
+        label("distance", Some(Kind::Classes), None)
+            .unwrap_err()
+            .contains("needs a list of values")
+    );
     assert!(label("late", Some(Kind::Count), None).unwrap_err().contains("needs bounds"));
     assert!(label("distance", None, Some("hour")).unwrap_err().contains("no card describes"));
 }
@@ -153,7 +159,7 @@ fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
         let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&status), "record"));
         let (duration, event) = (Some("distance".into()), named.map(str::to_owned));
         let (text, notes) =
-            write(&Wish { duration, event, family: None, ..wish("status") }, &entries)?;
+            write(&DraftRequest { duration, event, family: None, ..wish("status") }, &entries)?;
         let label = JobSpec::from_toml(&text).unwrap().data.label;
         let LabelValues::Binary { positive, .. } = label.values else { panic!() };
         assert!(notes.concat().contains(&format!("The event is {positive:?}")), "{notes:?}");
@@ -169,7 +175,8 @@ fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
 #[test]
 fn decisions_are_printed_with_the_options_that_change_them() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("'x'")), "record"));
-    let asked = Wish { positive: Some("0".into()), ignore: vec!["PORT".into()], ..wish("late") };
+    let asked =
+        DraftRequest { positive: Some("0".into()), ignore: vec!["PORT".into()], ..wish("late") };
     let (text, notes) = write(&asked, &entries).unwrap();
     for line in [
         "The target \"Late\" is learned as two classes.",
@@ -180,7 +187,7 @@ fn decisions_are_printed_with_the_options_that_change_them() {
         assert!(notes.iter().any(|note| note == line), "{line}: {notes:?}");
     }
     assert_eq!(JobSpec::from_toml(&text).unwrap().data.bounds_from, BoundsFrom::Public);
-    let unknown = Wish { ignore: vec!["prot".into()], ..wish("late") };
+    let unknown = DraftRequest { ignore: vec!["prot".into()], ..wish("late") };
     assert!(write(&unknown, &entries).unwrap_err().contains("--ignore"));
 }
 
@@ -192,7 +199,7 @@ fn a_base_makes_a_tuning_job_that_is_still_to_be_pinned() {
         prompt: Some("{late}: ".into()),
         ..Tuning::default()
     };
-    let (text, notes) = write(&Wish { tuning, ..wish("port") }, &entries).unwrap();
+    let (text, notes) = write(&DraftRequest { tuning, ..wish("port") }, &entries).unwrap();
     for line in [
         "base = \"maker/model\"",
         "prompt = \"{late}: \"",
@@ -215,11 +222,11 @@ fn publishing(limits: &[Limits]) -> [Entry; 5] {
 }
 
 /// Drafts a job and asserts that no refusal is forecast.
-fn accepted(wish: &Wish, scope: &Scope<'_>) -> (JobSpec, String) {
+fn accepted(wish: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
     let (text, notes) = super::write(wish, scope, &mut |_| None).unwrap();
     let spec = JobSpec::from_toml(&text).unwrap();
     let declared = vec![20_000; spec.agencies.len()];
-    let spec = spec.settled(&declared);
+    let spec = spec.with_resolved_defaults(&declared);
     let plan = tributary_job::Plan::expected(&spec, &declared, false).unwrap();
     assert_eq!(crate::planning::forecast::findings(&spec, &plan, scope.entries, &[]), [], "{text}");
     (spec, notes.join("\n"))
@@ -234,7 +241,7 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
     ]);
     let scope = Scope { entries: &entries, ..Scope::default() };
     for (family, learning_curve) in [("trees", false), ("mlp", true)] {
-        let wish = Wish { family: Some(family.into()), learning_curve, ..wish("late") };
+        let wish = DraftRequest { family: Some(family.into()), learning_curve, ..wish("late") };
         let (job, notes) = accepted(&wish, &scope);
         assert_eq!(
             (job.agencies.len(), job.privacy.epsilon, job.privacy.delta),
@@ -245,7 +252,7 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
     }
     // An epsilon that was asked for stays.
     let (job, notes) =
-        accepted(&Wish { epsilon: Some(Promise(Some(1.5))), ..wish("late") }, &scope);
+        accepted(&DraftRequest { epsilon: Some(EpsilonTarget(Some(1.5))), ..wish("late") }, &scope);
     assert_eq!((job.agencies.len(), job.privacy.epsilon), (3, Some(1.5)), "{notes}");
     assert!(notes.contains("without ua: the job plans") && notes.contains("without b6"), "{notes}");
 }
@@ -255,8 +262,8 @@ fn a_draft_fits_the_remaining_budget_and_leaves_out_agencies_without_any() {
     let only_mlp = Limits { model_families: vec!["mlp".into()], ..generous() };
     let entries = publishing(&[with_remaining(0.0, false), with_remaining(0.01, false), only_mlp]);
     let scope = Scope { entries: &entries, ..Scope::default() };
-    let (job, notes) = accepted(&Wish { family: None, ..wish("late") }, &scope);
-    assert_eq!((job.agencies.len(), job.model.policy_word()), (4, "mlp"), "{notes}");
+    let (job, notes) = accepted(&DraftRequest { family: None, ..wish("late") }, &scope);
+    assert_eq!((job.agencies.len(), job.model.policy_name()), (4, "mlp"), "{notes}");
     assert!((0.4..1.0).contains(&job.privacy.epsilon.unwrap()), "{notes}");
     let error =
         write(&wish("late"), &publishing(&vec![with_remaining(0.0, false); 3])).unwrap_err();
@@ -274,7 +281,7 @@ fn a_draft_keeps_to_its_study() {
     assert!(notes.contains("without dl: study 777777777777 is refused"), "{notes}");
     let (job, _) = accepted(&wish("late"), &Scope { is_study_implied: true, ..scope });
     assert_eq!((job.study, job.privacy.epsilon, job.agencies.len()), (None, Some(0.9), 5));
-    let too_much = Wish { epsilon: Some(Promise(Some(2.0))), ..wish("late") };
+    let too_much = DraftRequest { epsilon: Some(EpsilonTarget(Some(2.0))), ..wish("late") };
     assert!(
         super::write(&too_much, &scope, &mut |_| None).unwrap_err().contains("allows epsilon 1,")
     );

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_dp::account::{AccountTerms, Spent, UNPRICED};
-use tributary_dp::{GaussianLimit, JobPrivacy, Part, Planned};
+use tributary_dp::{GaussianLimit, JobPrivacy, Part, ReleaseSeries};
 use tributary_job::Plan;
 use tributary_job::catalogue::Budget;
 
@@ -30,7 +30,7 @@ impl<'a> Pricer<'a> {
     /// The share of a whole budget that the job takes; `None` for a job without noise.
     pub(super) fn share(&mut self, budget: Budget) -> Option<f64> {
         let (terms, cost) = self.price(budget)?;
-        Some(terms.part(&Spent::default(), &cost))
+        Some(terms.share_of_remaining(&Spent::default(), &cost))
     }
 
     /// The job on top of `earlier`, which is mu squared of Gaussian differential privacy.
@@ -59,12 +59,12 @@ impl<'a> Pricer<'a> {
 
 fn cost(privacy: &JobPrivacy, terms: &AccountTerms) -> Option<Spent> {
     let (mut rdp, mut gaussian) = (Vec::new(), Vec::new());
-    for Planned { release, count, part, .. } in privacy.releases() {
+    for ReleaseSeries { release, count, part, .. } in privacy.releases() {
         let (curve, noise) = (release.rdp().ok()?, release.continuous().ok()?);
         let (per_release, price) = terms.price(&curve, Some(&noise), *count)?;
         rdp.push((*part, per_release * f64::from(*count)));
-        gaussian.push((*part, price.map_or(UNPRICED, |price| price.of(*count))));
+        gaussian.push((*part, price.map_or(UNPRICED, |price| price.total_for(*count))));
     }
-    let sum = |costs: &[(Part, f64)]| Part::larger_sum(costs, |sum, cost| sum + cost);
+    let sum = |costs: &[(Part, f64)]| Part::max_total_cost(costs, |sum, cost| sum + cost);
     Some(Spent { rdp: sum(&rdp), gaussian: sum(&gaussian) })
 }

@@ -90,7 +90,7 @@ pub fn findings(
 /// One line for each distinct finding, with the agencies that it concerns.
 pub fn lines<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
     let pairs = findings.map(|finding| (finding.text.as_str(), finding.agency.as_str()));
-    let groups = crate::studies::catalogue_text::grouped(pairs).into_iter();
+    let groups = crate::studies::catalogue_text::group_by_key(pairs).into_iter();
     groups.map(|(text, agencies)| format!("at {}: {text}", short_list(&agencies))).collect()
 }
 
@@ -103,7 +103,7 @@ pub fn refusing(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<(String, 
         found.retain(|finding| finding.epsilon_factor.is_none());
     }
     let pairs = found.into_iter().map(|finding| (finding.agency, finding.text));
-    let by_agency = crate::studies::catalogue_text::grouped(pairs).into_iter();
+    let by_agency = crate::studies::catalogue_text::group_by_key(pairs).into_iter();
     by_agency.map(|(agency, texts)| (agency, texts.join("; "))).collect()
 }
 

@@ -26,7 +26,7 @@ impl Spending {
     /// # Errors
     /// From the store.
     pub async fn of_study(view: &View, hash: &str) -> Result<Self, StoreError> {
-        let jobs = view.jobs_with(hash).await?;
+        let jobs = view.jobs_containing(hash).await?;
         Ok(Self::of_jobs(&jobs, |spec| spec.study.as_deref() == Some(hash)))
     }
 
@@ -35,7 +35,7 @@ impl Spending {
     /// # Errors
     /// From the store.
     pub async fn of_project(view: &View, name: &str, dataset: &str) -> Result<Self, StoreError> {
-        let jobs = view.jobs_with(&format!("project = \"{name}\"")).await?;
+        let jobs = view.jobs_containing(&format!("project = \"{name}\"")).await?;
         Ok(Self::of_jobs(&jobs, |spec| {
             spec.project.as_deref() == Some(name) && spec.dataset == dataset
         }))

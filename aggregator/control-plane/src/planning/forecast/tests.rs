@@ -7,7 +7,7 @@ use tributary_wire::control::CatalogueEntry;
 
 use super::*;
 use crate::catalogue;
-use crate::fixtures::catalogue::enrolled;
+use crate::fixtures::catalogue::store_with_agency;
 use crate::fixtures::limits::{generous, with_remaining};
 use crate::fixtures::projects::{ADA, EVE, create};
 use crate::view::View;
@@ -26,7 +26,7 @@ features = [{ kind = "numeric", column = "age", min = 0, max = 110, scaling = "u
 "#;
 
 fn entry(agency: &str, limits: &Limits) -> Entry {
-    Entry::read(CatalogueEntry {
+    Entry::from_report(CatalogueEntry {
         agency: agency.parse().unwrap(),
         dataset: "visits".parse().unwrap(),
         declared_records: 1000,
@@ -38,7 +38,7 @@ fn entry(agency: &str, limits: &Limits) -> Entry {
 }
 
 fn found(entries: &[Entry], allowances: &[Allowance]) -> Vec<Finding> {
-    let spec = JobSpec::from_toml(JOB).unwrap().settled(&[1000; 3]);
+    let spec = JobSpec::from_toml(JOB).unwrap().with_resolved_defaults(&[1000; 3]);
     findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), entries, allowances)
 }
 
@@ -107,14 +107,14 @@ fn malformed_limits_count_as_none_and_newer_fields_are_ignored() {
 
 #[tokio::test]
 async fn a_remaining_budget_is_withheld_where_an_unseen_project_pays_from_it() {
-    let (_dir, store) = enrolled(&Identity::generate().unwrap()).await;
+    let (_dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
     let offer = |dataset: &str| Offer { dataset: dataset.into(), records: 300, card: None };
     store.put_offers("nih", &["flights", "own", "shared", "toy"].map(offer)).await.unwrap();
     let [own, shared] = [false, true].map(|is_shared| with_remaining(0.5, is_shared));
     let json = serde_json::json!({ "flights": own, "own": own, "shared": shared }).to_string();
     store.put_limits("nih", Some(&json)).await.unwrap();
     let seen = async |who: &str| {
-        let all = catalogue::all(&View::of_submitter(&store, who)).await.unwrap();
+        let all = catalogue::all(&View::for_submitter(&store, who)).await.unwrap();
         let remaining = |entry: &Entry| -> Option<Remaining> { entry.limits()?.budget?.remaining };
         let with_budget = all.iter().filter(|entry| remaining(entry).is_some());
         let mut names: Vec<String> =

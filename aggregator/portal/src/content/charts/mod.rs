@@ -4,31 +4,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::query::{Answer, AnswerValue, Figure, Formula, Key, Label, QuerySpec};
-use tributary_render::chart::{Chart, Mark, Place};
+use tributary_render::chart::{AxisPosition, Chart, Mark};
 use tributary_sql::show;
 use tributary_value::calendar::Moment;
 use tributary_value::terminal::printable;
 
 /// Minimum number of ordered groups for a line chart.
-const FEWEST: usize = 4;
+const MIN_LINE_POINTS: usize = 4;
 
 /// Minimum number of evenly spaced integer categories that count as an axis. Shorter lists are usually codes.
-const FEWEST_LISTED: usize = 7;
+const MIN_AXIS_CATEGORIES: usize = 7;
 
 /// A column of the answer that holds group labels.
 struct Grouping<'a> {
     /// The column's index.
-    at: usize,
+    index: usize,
     name: &'a str,
     key: &'a Key,
 }
 
 /// Returns a chart for each aggregate column, with the column's index.
-pub fn of(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
+pub fn build_charts(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let groupings = groupings(query);
     let axis = axis(query, answer, &groupings);
     let groups = groups(answer, &groupings, axis.as_ref());
-    let by = by(&groupings);
+    let by = grouping_suffix(&groupings);
     let figures = |at: usize| answer.rows.iter().filter_map(move |row| figure(row, at));
     // In a noisy answer, a column without intervals is derived from the group labels and gets no chart.
     let has_interval = |at: usize| figures(at).any(|figure| figure.within.is_some());
@@ -50,10 +50,10 @@ pub fn title(query: &QuerySpec) -> String {
     let figures: Vec<&str> = figures.map(|output| output.name.as_str()).collect();
     let figures = if figures.is_empty() { "Groups".to_owned() } else { figures.join(", ") };
     let some = if query.filter.is_some() { ", of some rows" } else { "" };
-    printable(&format!("{figures}{}{some}", by(&groupings(query))))
+    printable(&format!("{figures}{}{some}", grouping_suffix(&groupings(query))))
 }
 
-fn by(groupings: &[Grouping<'_>]) -> String {
+fn grouping_suffix(groupings: &[Grouping<'_>]) -> String {
     let names: Vec<&str> = groupings.iter().map(|grouping| grouping.name).collect();
     if names.is_empty() { String::new() } else { format!(" by {}", names.join(" and ")) }
 }
@@ -61,10 +61,16 @@ fn by(groupings: &[Grouping<'_>]) -> String {
 fn mark(group: &Mark, figure: Figure) -> Mark {
     let (shown, interval) = match figure {
         Figure { value: None, within: None } => ("no figure".to_owned(), String::new()),
-        _ => show::in_words(&figure),
+        _ => show::format_figure(&figure),
     };
     let interval = if interval.is_empty() { interval } else { format!("95 % interval {interval}") };
-    Mark { value: figure.value, within: figure.within, shown, interval, ..group.clone() }
+    Mark {
+        value: figure.value,
+        bounds: figure.within,
+        value_label: shown,
+        interval_label: interval,
+        ..group.clone()
+    }
 }
 
 fn figure(row: &[AnswerValue], at: usize) -> Option<Figure> {
@@ -74,16 +80,16 @@ fn figure(row: &[AnswerValue], at: usize) -> Option<Figure> {
     }
 }
 
-fn words(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
-    match row.get(grouping.at) {
-        Some(AnswerValue::Group(label)) => show::label_in_words(label),
+fn group_label(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
+    match row.get(grouping.index) {
+        Some(AnswerValue::Group(label)) => show::format_label(label),
         _ => String::new(),
     }
 }
 
 /// Returns a group's label, prefixed with the column name if it would be ambiguous beside other groupings.
-fn named(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
-    let words = words(row, grouping);
+fn qualified_label(row: &[AnswerValue], grouping: &Grouping<'_>) -> String {
+    let words = group_label(row, grouping);
     let is_bare = words.parse::<f64>().is_ok() || ["true", "false", "(missing)"].contains(&&*words);
     if is_bare { format!("{} {words}", grouping.name) } else { words }
 }
@@ -94,13 +100,13 @@ fn groupings(query: &QuerySpec) -> Vec<Grouping<'_>> {
     let grouping = query.answer.columns.iter().enumerate().filter_map(|(at, output)| {
         let Formula::Group(number) = output.formula else { return None };
         let key = query.groups.get(number as usize).filter(|_| seen.insert(number))?;
-        Some(Grouping { at, name: &output.name, key })
+        Some(Grouping { index: at, name: &output.name, key })
     });
     grouping.collect()
 }
 
 /// A grouping along an axis, with the place of each of its groups by name.
-type Axis<'a> = (&'a Grouping<'a>, BTreeMap<String, Place>);
+type Axis<'a> = (&'a Grouping<'a>, BTreeMap<String, AxisPosition>);
 
 /// Selects the ordered grouping with the most groups as the axis.
 fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -> Option<Axis<'a>> {
@@ -111,16 +117,16 @@ fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -
         return None;
     }
     let along = groupings.iter().filter_map(|grouping| {
-        let places = places(query, grouping.key)?;
-        let shown = answer.rows.iter().map(|row| words(row, grouping));
+        let places = axis_positions(query, grouping.key)?;
+        let shown = answer.rows.iter().map(|row| group_label(row, grouping));
         let shown: BTreeSet<String> = shown.filter(|name| places.contains_key(name)).collect();
-        (shown.len() >= FEWEST).then_some((shown.len(), (grouping, places)))
+        (shown.len() >= MIN_LINE_POINTS).then_some((shown.len(), (grouping, places)))
     });
     along.max_by_key(|(shown, _)| *shown).map(|(_, axis)| axis)
 }
 
 /// Returns the axis position of each group of a key, or `None` if the groups are unordered.
-fn places(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, Place>> {
+fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisPosition>> {
     let labels = (0..key.cells(&query.columns)).map(|cell| (cell, key.label(cell, &query.columns)));
     let labels = labels.filter(|(_, label)| !matches!(label, Label::Missing | Label::Others));
     let mut is_code = false;
@@ -138,15 +144,20 @@ fn places(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, Place>> {
             },
             _ => return None,
         };
-        Some((at, show::label_in_words(&label)))
+        Some((at, show::format_label(&label)))
     };
     let mut all: Vec<(f64, String)> = labels.map(place).collect::<Option<_>>()?;
     all.sort_by(|a, b| a.0.total_cmp(&b.0));
     let steps = all.iter().zip(all.iter().skip(1)).map(|(a, b)| (b.0 - a.0) as i64);
-    if is_code && (all.len() < FEWEST_LISTED || steps.collect::<BTreeSet<_>>().len() > 1) {
+    if is_code && (all.len() < MIN_AXIS_CATEGORIES || steps.collect::<BTreeSet<_>>().len() > 1) {
         return None;
     }
-    Some(all.into_iter().enumerate().map(|(rank, (at, name))| (name, Place { rank, at })).collect())
+    Some(
+        all.into_iter()
+            .enumerate()
+            .map(|(rank, (at, name))| (name, AxisPosition { rank, at }))
+            .collect(),
+    )
 }
 
 /// Returns a mark without a value for each row.
@@ -158,12 +169,13 @@ fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) 
     };
     let mark = |row: &Vec<AnswerValue>| {
         let is_alone = axis.is_some() || groupings.len() == 1;
-        let group = if is_alone { words(row, first) } else { named(row, first) };
-        let is_others = row.get(first.at) == Some(&AnswerValue::Group(Label::Others));
-        let rest = groupings.iter().filter(|grouping| grouping.at != first.at && !is_others);
-        let series = rest.map(|grouping| named(row, grouping)).collect::<Vec<_>>().join(", ");
+        let group = if is_alone { group_label(row, first) } else { qualified_label(row, first) };
+        let is_others = row.get(first.index) == Some(&AnswerValue::Group(Label::Others));
+        let rest = groupings.iter().filter(|grouping| grouping.index != first.index && !is_others);
+        let series =
+            rest.map(|grouping| qualified_label(row, grouping)).collect::<Vec<_>>().join(", ");
         let place = axis.and_then(|(_, places)| places.get(&group).copied());
-        Mark { group, series, place, ..Mark::default() }
+        Mark { group, series, position: place, ..Mark::default() }
     };
     let mut marks: Vec<Mark> = answer.rows.iter().map(mark).collect();
     // Use headings only if each heading's rows are consecutive and some heading has several.

@@ -56,7 +56,7 @@ fn asked(groups: Vec<Key>) -> (QuerySpec, Answer) {
 }
 
 fn drawn((query, answer): &(QuerySpec, Answer)) -> Chart {
-    let mut charts = of(query, answer);
+    let mut charts = build_charts(query, answer);
     assert_eq!(charts.len(), 1, "{charts:?}");
     charts.remove(0).1
 }
@@ -66,7 +66,7 @@ fn days_bands_and_hours_lie_along_an_axis_and_names_and_codes_do_not() {
     let bands =
         Key::Bands { column: "delay".into(), width: 15.0, first: -2, count: 5, times: 15.0 };
     let months = Key::Numbers { column: "month".into(), values: vec![0.0, 1.0, 2.0, 4.0] };
-    let at = |rank, at| Some(Place { rank, at });
+    let at = |rank, at| Some(AxisPosition { rank, at });
     for (key, group, place) in [
         (bands, "-15", at(1, -15.0)),
         (months, "1970-05-01", at(3, 4.0)),
@@ -77,7 +77,11 @@ fn days_bands_and_hours_lie_along_an_axis_and_names_and_codes_do_not() {
     ] {
         let chart = drawn(&asked(vec![key]));
         let mark = chart.marks.iter().find(|mark| mark.group == group).unwrap();
-        assert_eq!((mark.place, &*mark.interval), (place, "95 % interval 430 - 570"), "{group}");
+        assert_eq!(
+            (mark.position, &*mark.interval_label),
+            (place, "95 % interval 430 - 570"),
+            "{group}"
+        );
     }
 }
 
@@ -96,7 +100,7 @@ fn a_second_grouping_makes_series_and_a_ranking_stays_one() {
     both.0.answer.order = vec![Order { formula, descending: true, missing_first: false }];
     both.1.rows.swap(0, 20);
     let ranking = drawn(&both);
-    assert!(ranking.marks.iter().all(|mark| mark.place.is_none()));
+    assert!(ranking.marks.iter().all(|mark| mark.position.is_none()));
     assert_eq!(names(&ranking), ("EWR, hour 11".into(), String::new()));
 }
 
@@ -108,7 +112,7 @@ fn what_is_too_small_to_be_shown_is_never_drawn_as_a_number() {
         let hidden = AnswerValue::Figure(Figure { value: None, within });
         question.1.rows.push(vec![others.clone(), others.clone(), hidden]);
         let last = drawn(&question).marks.pop().unwrap();
-        assert_eq!((&*last.group, &*last.series, &*last.shown), ("(other)", "", shown));
-        assert_eq!((last.value, last.place), (None, None));
+        assert_eq!((&*last.group, &*last.series, &*last.value_label), ("(other)", "", shown));
+        assert_eq!((last.value, last.position), (None, None));
     }
 }

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
-use tributary_control_plane::planning::drafting::{self, Scope, Wish};
+use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_control_plane::planning::forecast::Spending;
-use tributary_control_plane::project_file::NONE;
+use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects;
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::draft::FAMILIES;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 
-use super::{JobText, find_study, given, in_field};
-use crate::request::trouble::{Trouble, Wrong};
+use super::{JobText, find_study, in_field, non_blank};
+use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
 /// The training form as it was sent: a field's name and its value, once for each ticked checkbox.
@@ -21,7 +21,7 @@ use crate::request::visitor::Visitor;
 pub struct Choices(pub Vec<(String, String)>);
 
 /// A job file, and what its author should know about the decisions in it.
-pub struct Drafted {
+pub struct DraftedJob {
     /// The job.
     pub job: JobText,
     /// The positive class, and the agencies and columns that are left out.
@@ -30,7 +30,7 @@ pub struct Drafted {
 
 /// The columns of a dataset that some card describes as numbers or categories, sorted by name.
 pub fn usable_columns<'a>(entries: &'a [Entry], dataset: &str) -> Vec<(&'a str, &'a ColumnCard)> {
-    let cards = drafting::of_dataset(entries, dataset).filter_map(|entry| entry.card.as_ref());
+    let cards = drafting::dataset_entries(entries, dataset).filter_map(|entry| entry.card.as_ref());
     let mut columns = BTreeMap::new();
     for (name, column) in cards.flat_map(|card| &card.columns) {
         if !column.hidden && (column.number.is_some() || column.category.is_some()) {
@@ -60,12 +60,16 @@ impl Choices {
     ///
     /// # Errors
     /// A mistake in one field, or in the field `job` if the choices do not fit the cards; or from the store.
-    pub async fn draft(&self, visitor: &Visitor, entries: &[Entry]) -> Result<Drafted, Trouble> {
+    pub async fn draft(
+        &self,
+        visitor: &Visitor,
+        entries: &[Entry],
+    ) -> Result<DraftedJob, PortalError> {
         let (view, wish) = (visitor.view(), self.wish()?);
-        let study = find_study(visitor, given(self.value("study"))).await?;
+        let study = find_study(visitor, non_blank(self.value("study"))).await?;
         let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
         let (all, wanted) =
-            (projects::all(&view).await?, given(self.value("project")).or(of_study));
+            (projects::all(&view).await?, non_blank(self.value("project")).or(of_study));
         let project =
             projects::choose(&all, wanted, &wish.dataset, &[]).map_err(in_field("project"))?;
         let spending = match &study {
@@ -83,25 +87,25 @@ impl Choices {
         };
         // An unanswered question becomes an error that lists the possible answers.
         let written = drafting::write(&wish, &scope, &mut |_| None);
-        let (toml, notes) = written.map_err(|problem| Wrong::new("job", problem))?;
+        let (toml, notes) = written.map_err(|problem| FieldError::new("job", problem))?;
         let job = JobText {
             toml: self.with_purpose(toml)?,
-            project: project.map_or(NONE, |project| project.name()).to_owned(),
+            project: project.map_or(NO_PROJECT, |project| project.name()).to_owned(),
             study: study.map(|status| status.hash).unwrap_or_default(),
         };
-        Ok(Drafted { job, notes })
+        Ok(DraftedJob { job, notes })
     }
 
-    fn wish(&self) -> Result<Wish, Wrong> {
-        let text = |name| given(self.value(name)).map(str::to_owned);
-        let target =
-            text("target").ok_or_else(|| Wrong::new("target", "choose the column to predict"))?;
+    fn wish(&self) -> Result<DraftRequest, FieldError> {
+        let text = |name| non_blank(self.value(name)).map(str::to_owned);
+        let target = text("target")
+            .ok_or_else(|| FieldError::new("target", "choose the column to predict"))?;
         let columns: Vec<String> = self.values("columns").map(str::to_owned).collect();
         if columns.iter().all(|column| *column == target) {
-            return Err(Wrong::new("columns", "tick at least one column besides the target"));
+            return Err(FieldError::new("columns", "tick at least one column besides the target"));
         }
         let epsilon = text("epsilon").map(|epsilon| epsilon.parse()).transpose().map_err(|_| {
-            Wrong::new(
+            FieldError::new(
                 "epsilon",
                 "enter a positive number with a decimal point, such as 0.5, or none",
             )
@@ -109,17 +113,20 @@ impl Choices {
         let kind = text("kind").map(|kind| kind.parse()).transpose();
         let family = text("family");
         if family.as_deref().is_some_and(|family| !FAMILIES.contains(&family)) {
-            return Err(Wrong::new("family", format!("choose one of {}", FAMILIES.join(", "))));
+            return Err(FieldError::new(
+                "family",
+                format!("choose one of {}", FAMILIES.join(", ")),
+            ));
         }
         let duration = text("duration");
         let (event, positive) =
             if duration.is_some() { (text("positive"), None) } else { (None, text("positive")) };
-        Ok(Wish {
+        Ok(DraftRequest {
             dataset: self.value("dataset").to_owned(),
             target,
             columns,
             epsilon,
-            kind: kind.map_err(|problem| Wrong::new("kind", format!("choose {problem}")))?,
+            kind: kind.map_err(|problem| FieldError::new("kind", format!("choose {problem}")))?,
             family,
             duration,
             event,
@@ -127,17 +134,17 @@ impl Choices {
             exposure: text("exposure"),
             person: text("person"),
             learning_curve: self.values("curve").next().is_some(),
-            ..Wish::default()
+            ..DraftRequest::default()
         })
     }
 
     /// Replaces the draft's description with the stated purpose, and keeps the draft's comments.
-    fn with_purpose(&self, draft: String) -> Result<String, Wrong> {
-        let Some(purpose) = given(self.value("purpose")) else { return Ok(draft) };
+    fn with_purpose(&self, draft: String) -> Result<String, FieldError> {
+        let Some(purpose) = non_blank(self.value("purpose")) else { return Ok(draft) };
         if purpose.chars().count() > MAX_DESCRIPTION_CHARS || !purpose.chars().all(is_printable) {
             let problem =
                 format!("enter one line of at most {MAX_DESCRIPTION_CHARS} printable characters");
-            return Err(Wrong::new("purpose", problem));
+            return Err(FieldError::new("purpose", problem));
         }
         let description = format!("description = {}\n", toml::Value::from(purpose));
         let is_description =

@@ -5,7 +5,7 @@
 pub mod choices;
 
 use tokio::sync::Mutex;
-use tributary_control_plane::api::caller::own_only;
+use tributary_control_plane::api::caller::required_owner;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::{job_list, job_names};
 use tributary_control_plane::projects;
@@ -14,7 +14,7 @@ use tributary_control_plane::submission::{self, Preview};
 use tributary_job::JobSpec;
 use tributary_store::JobState;
 
-use crate::request::trouble::{Trouble, Wrong};
+use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
 /// Serialises submissions, so that the second of two clicks finds the job of the first.
@@ -47,26 +47,26 @@ pub struct Review {
 ///
 /// # Errors
 /// A mistake in the field `job`, `project` or `study`, or from the store.
-pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, Trouble> {
-    let (view, (member, _)) = (visitor.view(), visitor.person()?);
+pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalError> {
+    let (view, (member, _)) = (visitor.view(), visitor.require_member()?);
     let (store, submitter) = (view.store(), member.to_string());
     let mut spec =
-        JobSpec::from_toml(&job.toml).map_err(|error| Wrong::new("job", error.to_string()))?;
-    let study = find_study(visitor, given(&job.study).or(spec.study.as_deref())).await?;
+        JobSpec::from_toml(&job.toml).map_err(|error| FieldError::new("job", error.to_string()))?;
+    let study = find_study(visitor, non_blank(&job.study).or(spec.study.as_deref())).await?;
     spec.study = study.as_ref().map(|status| status.hash.clone());
     let in_file = spec.project.take();
     let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
-    let wanted = given(&job.project).or(in_file.as_deref()).or(of_study);
+    let wanted = non_blank(&job.project).or(in_file.as_deref()).or(of_study);
     let all = projects::all(&view).await?;
     let project = projects::choose(&all, wanted, &spec.dataset, &spec.agencies);
     if let Some(project) = project.map_err(in_field("project"))? {
         let named = spec.in_project(project.name());
-        spec = named.map_err(|error| Wrong::new("job", error.to_string()))?;
+        spec = named.map_err(|error| FieldError::new("job", error.to_string()))?;
     }
     let mut preview =
         submission::preview(store, &spec, None, &submitter).await.map_err(in_field("job"))?;
-    if own_only(member).is_some() {
-        match submission::check_room(store, &submitter).await {
+    if required_owner(member).is_some() {
+        match submission::check_queue_quota(store, &submitter).await {
             Err(OperationError::Refused(why)) => preview.refusals.push(why),
             other => other?,
         }
@@ -79,14 +79,14 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, Trouble>
 ///
 /// # Errors
 /// As [`review`], and the refusals as a mistake in the field `job`.
-pub async fn submit(visitor: &Visitor, job: &JobText) -> Result<String, Trouble> {
+pub async fn submit(visitor: &Visitor, job: &JobText) -> Result<String, PortalError> {
     let _only_submission = SUBMISSIONS.lock().await;
     let Review { spec, preview, duplicate, .. } = review(visitor, job).await?;
     if let Some(id) = duplicate {
         return Ok(id);
     }
     if !preview.refusals.is_empty() {
-        return Err(Wrong::new("job", preview.refusals.join("\n")).into());
+        return Err(FieldError::new("job", preview.refusals.join("\n")).into());
     }
     let (portal, actor) = (&visitor.portal, visitor.actor()?);
     let queued = submission::submit(&portal.store, &spec, None, actor.name(), &actor).await;
@@ -105,7 +105,10 @@ pub async fn own_studies(visitor: &Visitor) -> Result<Vec<StudyStatus>, Operatio
     Ok(own)
 }
 
-async fn find_study(visitor: &Visitor, hash: Option<&str>) -> Result<Option<StudyStatus>, Trouble> {
+async fn find_study(
+    visitor: &Visitor,
+    hash: Option<&str>,
+) -> Result<Option<StudyStatus>, PortalError> {
     let Some(hash) = hash else { return Ok(None) };
     studies::status(&visitor.view(), hash).await.map(Some).map_err(in_field("study"))
 }
@@ -116,10 +119,10 @@ async fn open_duplicate(
     submitter: &str,
 ) -> Result<Option<String>, OperationError> {
     let (view, text) = (visitor.view(), spec.to_full_toml().ok());
-    let mut open = job_list::listed(&view).await?;
+    let mut open = job_list::list_jobs(&view).await?;
     open.retain(|job| matches!(job.state, JobState::Waiting | JobState::Training));
     for queued in open.iter().filter(|job| job.submitter == submitter && job.name == spec.name) {
-        let stored = job_names::job(&view, &queued.id).await?;
+        let stored = job_names::find_by_id(&view, &queued.id).await?;
         if stored.from_job.is_none()
             && stored.spec().is_ok_and(|own| own.to_full_toml().ok() == text)
         {
@@ -130,17 +133,17 @@ async fn open_duplicate(
 }
 
 /// A field's text, unless it is blank.
-fn given(text: &str) -> Option<&str> {
+fn non_blank(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
 /// Shows an error beside a field, unless the store has failed.
-fn in_field(field: &'static str) -> impl Fn(OperationError) -> Trouble {
+fn in_field(field: &'static str) -> impl Fn(OperationError) -> PortalError {
     move |error| match error {
         OperationError::Store(_) => error.into(),
         OperationError::InvalidField { field: own, problem, .. } if own == field => {
-            Wrong::new(field, problem).into()
+            FieldError::new(field, problem).into()
         }
-        other => Wrong::new(field, other.to_string()).into(),
+        other => FieldError::new(field, other.to_string()).into(),
     }
 }

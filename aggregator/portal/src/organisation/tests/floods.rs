@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use tracing::Dispatch;
-use tributary_control_plane::identity::sign_in::bounds::LINES;
+use tributary_control_plane::identity::sign_in::limits::MAX_LOG_LINES;
 use tributary_control_plane::unix_now;
 
 use super::scene::{Scene, WITH_SECRET};
@@ -18,21 +18,25 @@ async fn a_sign_in_that_is_played_again_reaches_the_provider_once_and_the_log_se
     let _second = Dispatch::new(tracing_subscriber::registry());
     let _log =
         tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(file).finish());
-    let (query, cookie) = scene.away("", &json!({}), |all| scene.provider.key.sign(all)).await;
+    let (query, cookie) =
+        scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
     let state = query.split_once('&').unwrap().1;
-    for number in 0..3 * LINES {
-        scene.back(&format!("error=noise&{state}"), &cookie).await.refuses("noise");
-        scene.back(&format!("code={number}&{state}"), &cookie).await.refuses("Sign in again with cookies");
+    for number in 0..3 * MAX_LOG_LINES {
+        scene.back(&format!("error=noise&{state}"), &cookie).await.assert_refused("noise");
+        scene
+            .back(&format!("code={number}&{state}"), &cookie)
+            .await
+            .assert_refused("Sign in again with cookies");
     }
     assert_eq!(scene.provider.says().redeemed, 1);
     scene
         .sign_in("", json!({"sub": "guest-7", "groups": ["staff"]}))
         .await
-        .refuses("none of your groups");
+        .assert_refused("none of your groups");
     scene.sign_in("", json!({})).await.session();
     let log = std::fs::read_to_string(path).unwrap();
     let lines = log.lines().filter(|line| line.contains("a sign-in failed"));
-    assert_eq!(lines.filter(|line| line.contains("noise")).count() as u64, LINES, "{log}");
+    assert_eq!(lines.filter(|line| line.contains("noise")).count() as u64, MAX_LOG_LINES, "{log}");
     assert!(log.contains("guest-7"), "{log}");
 }
 
@@ -43,10 +47,10 @@ async fn the_record_has_each_refusal_of_a_known_person_once_a_day() {
     for _ in 0..3 {
         for (subject, wishes) in [("1", ""), ("1", "role=auditor"), ("2", "")] {
             let page = scene.sign_in(wishes, json!({"sub": subject, "groups": ["staff"]})).await;
-            page.refuses("of your groups grants");
+            page.assert_refused("of your groups grants");
         }
     }
-    assert_eq!(scene.record().await.matches("sign-in-refused").count(), 2);
+    assert_eq!(scene.audit_log().await.matches("sign-in-refused").count(), 2);
     let (refusal, now) = ((ada.member(), "no"), unix_now());
     for (since, is_new) in [(now - 1, true), (now - 1, false), (now, true)] {
         assert_eq!(scene.store.is_new_refusal(refusal, since, now).await.unwrap(), is_new);

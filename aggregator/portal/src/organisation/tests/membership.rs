@@ -5,7 +5,7 @@ use tributary_control_plane::config::SignInConfig;
 use tributary_control_plane::membership;
 use tributary_control_plane::submission;
 use tributary_job::JobSpec;
-use tributary_store::access::accounts::Vouched;
+use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, Offer};
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
@@ -80,7 +80,7 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
     assert!(by_name.unwrap_err().contains("through group:hearts"));
 
     let overage = json!({"groups": null, "_claim_names": {"groups": "a"}});
-    scene.sign_in("", overage).await.refuses("more groups than");
+    scene.sign_in("", overage).await.assert_refused("more groups than");
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
     assert!(is_open(&scene, &inside).await, "nothing is known about her groups");
 
@@ -90,9 +90,9 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
     assert_eq!(reason, "cancelled by its submitter's leaving project cardio");
     scene.sign_in("", json!({"groups": ["ops"], "amr": ["mfa"]})).await.session();
     assert!(is_open(&scene, &outside).await, "an operator still sees and controls it");
-    scene.sign_in("", json!({"groups": null})).await.refuses("names no groups");
+    scene.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
     assert!(!is_open(&scene, &outside).await && is_open(&scene, &of_bob).await);
-    let record = scene.record().await;
+    let record = scene.audit_log().await;
     assert_eq!(
         [record.matches("job-cancelled").count(), record.matches("access-ended").count()],
         [2, 2]
@@ -115,10 +115,10 @@ async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away
     };
     // Her account as an earlier release has left it.
     let (groups, roles) = (["research".to_owned(), "hearts".to_owned()], ["researcher"]);
-    let said = Vouched {
+    let said = ProviderClaims {
         issuer: &scene.provider.issuer,
         subject: "1",
-        shown: "ada",
+        display_name: "ada",
         email: "",
         groups: &groups,
         group_roles: Some(&[]),
@@ -126,7 +126,7 @@ async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away
         enters_as: None,
         names: &[],
     };
-    scene.store.vouch(&said, 1).await.unwrap().unwrap();
+    scene.store.record_sign_in(&said, 1).await.unwrap().unwrap();
     restart(&scene, |_| {}).await;
     assert_eq!(sessions().await, [200, 200]);
     assert!(is_open(&scene, &inside).await && is_open(&scene, &of_bob).await);
@@ -161,7 +161,7 @@ async fn an_unknown_email_address_ends_credentials_and_no_work() {
     let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
     let (of_ada, of_bob) =
         (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
-    with_email("ada@example.gov", false).await.refuses("have no role");
+    with_email("ada@example.gov", false).await.assert_refused("have no role");
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
     assert!(is_open(&scene, &of_ada).await);
 
@@ -171,7 +171,7 @@ async fn an_unknown_email_address_ends_credentials_and_no_work() {
     })
     .await;
     assert!(is_open(&scene, &of_bob).await);
-    with_email("other@example.gov", true).await.refuses("have no role");
+    with_email("other@example.gov", true).await.assert_refused("have no role");
     assert!(!is_open(&scene, &of_ada).await, "a verified address without an entry is a loss");
 }
 
@@ -184,7 +184,7 @@ async fn a_failure_of_user_info_ends_unconfirmed_credentials_and_no_work() {
     // The token lacks only the address, on which her role does not depend.
     let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let work = submit(&scene, ada.member(), Some("cardio")).await;
-    scene.sign_in("", json!({"groups": null})).await.refuses("cannot be reached");
+    scene.sign_in("", json!({"groups": null})).await.assert_refused("cannot be reached");
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
     assert!(is_open(&scene, &work).await);
 }
@@ -195,7 +195,7 @@ async fn neither_a_role_nor_a_study_ends_without_its_audit_entry() {
     let ada = scene.sign_in("", json!({"groups": null})).await;
     submit(&scene, ada.member(), None).await;
     // No entry can follow a damaged one.
-    scene.store.append_own(None, |_| Ok((1000, "damaged".to_owned()))).await.unwrap();
+    scene.store.append_audit_entry(None, |_| Ok((1000, "damaged".to_owned()))).await.unwrap();
     let mut settings = scene.config.sign_in.clone().unwrap();
     settings.people.clear();
     membership::end_lost_work(&scene.store, Some(&settings), &scene.actor).await;

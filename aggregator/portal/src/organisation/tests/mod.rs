@@ -8,14 +8,14 @@ mod providers;
 mod refusals;
 mod scene;
 
-use super::{BEGIN, own_page};
+use super::{BEGIN, safe_return_path};
 
 #[test]
 fn a_sign_in_leads_to_no_other_site() {
-    assert_eq!(own_page("/jobs/toy-1f2e"), "/jobs/toy-1f2e");
+    assert_eq!(safe_return_path("/jobs/toy-1f2e"), "/jobs/toy-1f2e");
     for other in
         ["", "//a.example", "/\\a.example", "https://a.example", "/a;b", "/./sign-in", BEGIN]
     {
-        assert_eq!(own_page(other), "/", "{other}");
+        assert_eq!(safe_return_path(other), "/", "{other}");
     }
 }

@@ -12,21 +12,21 @@ use super::scene::{Scene, WITH_SECRET};
 #[tokio::test]
 async fn a_sign_in_ends_on_the_page_that_was_wanted_at_any_process() {
     let scene = Scene::start(&format!("{WITH_SECRET}\ncertificate_hours = 2")).await;
-    scene.get("/", "").await.says("href=\"/sign-in?next=/\"");
-    scene.get("/studies", "").await.says("href=\"/sign-in?next=/studies\"");
+    scene.get("/", "").await.assert_contains("href=\"/sign-in?next=/\"");
+    scene.get("/studies", "").await.assert_contains("href=\"/sign-in?next=/studies\"");
     let page = scene.sign_in("next=/studies", json!({"groups": ["staff", "research"]})).await;
-    page.says("refresh: 0; url=/studies\r\n");
-    page.says("; Max-Age=7200; Path=/; HttpOnly; SameSite=Strict");
-    page.says("tributary-sign-in=; Max-Age=0");
+    page.assert_contains("refresh: 0; url=/studies\r\n");
+    page.assert_contains("; Max-Age=7200; Path=/; HttpOnly; SameSite=Strict");
+    page.assert_contains("tributary-sign-in=; Max-Age=0");
     let studies = scene.get("/studies", &page.session()).await;
     assert!(studies.status() == 200 && !studies.0.contains("/sign-in"), "{studies:?}");
     assert_eq!(scene.store.groups_of(page.member()).await.unwrap(), ["research", "staff"]);
-    let record = scene.record().await;
+    let record = scene.audit_log().await;
     assert!(record.contains("signed-in-by-provider") && !record.contains("staff"), "{record}");
     let token = format!("token={}", studies.after("name=\"token\" value=\"", '"'));
     assert_eq!(scene.post("/leave", &page.session(), &token).await.status(), 303);
     assert_eq!(scene.get("/studies", &page.session()).await.status(), 401);
-    scene.sign_in("next=//other.example", json!({})).await.says("refresh: 0; url=/\r\n");
+    scene.sign_in("next=//other.example", json!({})).await.assert_contains("refresh: 0; url=/\r\n");
 }
 
 #[tokio::test]
@@ -65,24 +65,24 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
     let scene = Scene::start(WITH_SECRET).await;
     let all = |method: &str| json!({"groups": ["audit", "ops", "research"], "amr": [method]});
     let researcher = scene.sign_in("", all("pwd")).await;
-    researcher.says("You do not have the operator role");
+    researcher.assert_contains("You do not have the operator role");
     assert!(researcher.member().starts_with("researcher/") && !researcher.0.contains("refresh:"));
     let operator = scene.sign_in("", all("mfa")).await;
     assert!(operator.member().starts_with("operator/"));
     assert!(scene.sign_in("role=auditor", all("mfa")).await.member().starts_with("auditor/"));
-    scene.sign_in("role=operator", all("pwd")).await.refuses("Operators have to");
+    scene.sign_in("role=operator", all("pwd")).await.assert_refused("Operators have to");
 
     scene.sign_in("", json!({})).await.session();
     assert_eq!(scene.get("/jobs", &operator.session()).await.status(), 401);
     assert_eq!(scene.get("/jobs", &researcher.session()).await.status(), 200);
-    scene.sign_in("", json!({"groups": ["staff"]})).await.refuses("none of your groups");
+    scene.sign_in("", json!({"groups": ["staff"]})).await.assert_refused("none of your groups");
     assert_eq!(scene.get("/jobs", &researcher.session()).await.status(), 401);
-    assert_eq!(scene.record().await.matches("role-ended").count(), 3);
+    assert_eq!(scene.audit_log().await.matches("role-ended").count(), 3);
 
     let what = Revoke::Member { member: researcher.member().parse().unwrap(), keep_jobs: false };
     admission::revoke(&scene.store, &what, &scene.actor).await.unwrap();
-    assert_eq!(scene.store.refused(unix_now()).await.unwrap().members.len(), 3);
-    scene.sign_in("", all("mfa")).await.refuses("was revoked");
+    assert_eq!(scene.store.revoked_identities(unix_now()).await.unwrap().members.len(), 3);
+    scene.sign_in("", all("mfa")).await.assert_refused("was revoked");
 }
 
 #[tokio::test]
@@ -97,18 +97,23 @@ async fn a_link_from_a_certificate_lasts_no_longer_and_makes_no_other() {
         renewed_from: None,
         ends_at: unix_now() + 600,
     };
-    scene.store.renewed(&certificate, unix_now()).await.unwrap().unwrap();
+    scene.store.put_renewed_certificate(&certificate, unix_now()).await.unwrap().unwrap();
     let member: Member = ada.member().parse().unwrap();
-    let link = links::make(&scene.store, Some(""), &member, links::AT_ONCE, &scene.actor).await;
+    let link =
+        links::issue_link(&scene.store, Some(""), &member, links::IMMEDIATE_VALIDITY, &scene.actor)
+            .await;
     let entered = scene.post(&link.unwrap().link, "", "").await;
     assert!(entered.after("Max-Age=", ';').parse::<u32>().unwrap() <= 600, "{entered:?}");
     let page = scene.get("/connect", &entered.session()).await;
-    page.says("you must have just signed in");
+    page.assert_contains("you must have just signed in");
     let form = format!(
         "token={}&code=BCDF-GHJK&decision=allow",
         page.after("name=\"token\" value=\"", '"')
     );
-    scene.post("/connect", &entered.session(), &form).await.says("you must have just signed in");
+    scene
+        .post("/connect", &entered.session(), &form)
+        .await
+        .assert_contains("you must have just signed in");
 }
 
 #[tokio::test]

@@ -35,9 +35,11 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
     assert!(auditor.member().starts_with("auditor/"));
     thin(StatusCode::OK, scene.provider.key.sign(&info)).await.session();
     let other = json!({"sub": "2", "groups": ["research"]}).to_string();
-    thin(StatusCode::OK, other).await.refuses("another person");
-    thin(StatusCode::OK, Key::new("first").sign(&info)).await.refuses("neither JSON nor signed");
-    thin(StatusCode::SERVICE_UNAVAILABLE, String::new()).await.refuses("cannot be reached");
+    thin(StatusCode::OK, other).await.assert_refused("another person");
+    thin(StatusCode::OK, Key::new("first").sign(&info))
+        .await
+        .assert_refused("neither JSON nor signed");
+    thin(StatusCode::SERVICE_UNAVAILABLE, String::new()).await.assert_refused("cannot be reached");
     assert_eq!(
         scene.store.groups_of(auditor.member()).await.unwrap(),
         ["audit"],
@@ -46,7 +48,7 @@ async fn groups_come_from_user_info_if_the_token_has_none() {
     assert!(scene.sign_in("", json!({})).await.member().starts_with("researcher/"), "not asked");
 
     let scene = start_with("userinfo = false", "userinfo_endpoint", "/userinfo").await;
-    scene.sign_in("", json!({"groups": null})).await.refuses("names no groups");
+    scene.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
 }
 
 #[tokio::test]
@@ -54,7 +56,7 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
     let settings = "acr_values = \"level-2 level-3\"\nrequired_claims = { hd = [\"example.gov\"] }\n\
                     people = { 7 = \"auditor\", \"sub:8@idp\" = \"auditor\", \"Ada@example.gov\" = \"researcher\" }";
     let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
-    scene.get("/sign-in", "").await.says("&acr_values=level-2+level-3");
+    scene.get("/sign-in", "").await.assert_contains("&acr_values=level-2+level-3");
     let sign_in = async |changes: Value| {
         let mut claims = json!({
             "groups": null, "acr": "level-3", "hd": "example.gov", "email": "ada@EXAMPLE.gov", "email_verified": true,
@@ -75,7 +77,7 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
         (json!({"acr": null}), "is level-2 or level-3"),
         (json!({"hd": "example.com"}), "is example.gov"),
     ] {
-        sign_in(changes).await.refuses(says);
+        sign_in(changes).await.assert_refused(says);
     }
 }
 
@@ -83,7 +85,7 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
 async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
     let mut scene = Scene::start(WITH_SECRET).await;
     let check = async || {
-        let sign_in = SignIn::of(&scene.config, scene.folder.path()).unwrap().unwrap();
+        let sign_in = SignIn::from_config(&scene.config, scene.folder.path()).unwrap().unwrap();
         tokio::task::spawn_blocking(move || sign_in.try_provider()).await.unwrap()
     };
     check().await.unwrap();
@@ -91,7 +93,7 @@ async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
     assert!(check().await.unwrap_err().contains("sign_in.client_secret_file"));
     let settings = scene.config.sign_in.as_mut().unwrap();
     settings.client_key_file = settings.client_secret_file.take();
-    let error = SignIn::of(&scene.config, scene.folder.path()).err().unwrap().to_string();
+    let error = SignIn::from_config(&scene.config, scene.folder.path()).err().unwrap().to_string();
     assert!(
         error.contains("must hold an unencrypted PEM key") && !error.contains("last year"),
         "{error}"
@@ -111,25 +113,26 @@ async fn signing_out_reaches_the_provider_and_the_next_sign_in_asks_who_is_there
         let scene = start_with(settings, "end_session_endpoint", "/end").await;
         assert!(!scene.get("/sign-in", "").await.0.contains("prompt"));
         let ada = scene.sign_in("", json!({})).await;
-        scene.get("/sign-out", &ada.session()).await.says("location: /\r");
+        scene.get("/sign-out", &ada.session()).await.assert_contains("location: /\r");
         let left = sign_out(&scene, &ada.session()).await;
-        left.says("location: /sign-out\r");
+        left.assert_contains("location: /sign-out\r");
         assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
         let onward = scene.get("/sign-out", &ada.cookie("tributary-id-token").unwrap()).await;
-        onward.says(expected);
-        onward.says("tributary-id-token=; Max-Age=0");
+        onward.assert_contains(expected);
+        onward.assert_contains("tributary-id-token=; Max-Age=0");
 
         let mark = left.cookie("tributary-signed-out").unwrap();
-        scene.get("/sign-in", &mark).await.says("&prompt=login");
-        let (query, cookie) = scene.away("", &json!({}), |all| scene.provider.key.sign(all)).await;
+        scene.get("/sign-in", &mark).await.assert_contains("&prompt=login");
+        let (query, cookie) =
+            scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
         scene
             .back(&query, &format!("{cookie}; {mark}"))
             .await
-            .says("tributary-signed-out=; Max-Age=0");
+            .assert_contains("tributary-signed-out=; Max-Age=0");
     }
     let scene = Scene::start(WITH_SECRET).await;
     scene.provider.says().is_away = true;
-    scene.get("/sign-out", "").await.says("you may still be signed in there");
+    scene.get("/sign-out", "").await.assert_contains("you may still be signed in there");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use super::scene::{Page, Scene, WITH_SECRET};
 use crate::fixtures::sign_in::Key;
 
 async fn signed_by(scene: &Scene, sign: impl Fn(&Value) -> String) -> Page {
-    let (query, cookie) = scene.away("", &json!({}), sign).await;
+    let (query, cookie) = scene.visit_provider("", &json!({}), sign).await;
     scene.back(&query, &cookie).await
 }
 
@@ -34,19 +34,22 @@ async fn a_token_that_is_not_for_here_and_now_lets_nobody_in() {
         (json!({"exp": null}), "lacks an issue time"),
         (json!({"sub": ""}), "has no valid subject"),
     ] {
-        scene.sign_in("", changes).await.refuses(says);
+        scene.sign_in("", changes).await.assert_refused(says);
     }
-    assert_eq!(scene.record().await, "", "none of them is known to be anybody");
+    assert_eq!(scene.audit_log().await, "", "none of them is known to be anybody");
     for (changes, says) in [
         (json!({"groups": ["staff", "Research"]}), "none of your groups grants a role"),
         (json!({"groups": null}), "names no groups"),
         (json!({"groups": null, "_claim_names": {"groups": "a"}}), "more groups than"),
         (json!({"groups": ["ops"], "amr": ["pwd"]}), "Operators have to sign in with"),
     ] {
-        scene.sign_in("", changes).await.refuses(says);
+        scene.sign_in("", changes).await.assert_refused(says);
     }
-    scene.sign_in("role=operator", json!({"amr": ["mfa"]})).await.refuses("the role operator");
-    assert_eq!(scene.record().await, "", "nor has any of them been in");
+    scene
+        .sign_in("role=operator", json!({"amr": ["mfa"]}))
+        .await
+        .assert_refused("the role operator");
+    assert_eq!(scene.audit_log().await, "", "nor has any of them been in");
     assert!(scene.store.accounts().await.unwrap().is_empty());
     let shared = json!({"aud": ["tributary", "payroll"], "azp": "tributary", "iat": now - 300});
     scene.sign_in("", shared).await.session();
@@ -58,48 +61,49 @@ async fn only_a_key_that_the_provider_publishes_now_signs_anybody_in() {
     let (first, forged, next) = (scene.provider.key.clone(), Key::new("first"), Key::new("next"));
     let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
     let unsigned = |all: &Value| format!("{}.{}.", encoded(&json!({"alg": "none"})), encoded(all));
-    signed_by(&scene, unsigned).await.refuses("not signed by RSA");
+    signed_by(&scene, unsigned).await.assert_refused("not signed by RSA");
     scene.provider.says().keys.push(json!({"kty": "oct", "k": URL_SAFE_NO_PAD.encode([7; 32])}));
     let shared = EncodingKey::from_secret(&[7; 32]).unwrap();
     let by_hmac = |all: &Value| jsonwebtoken::encode(&Header::default(), all, &shared).unwrap();
-    signed_by(&scene, by_hmac).await.refuses("not signed by RSA");
-    signed_by(&scene, |_| "junk".to_owned()).await.refuses("not signed by RSA");
-    signed_by(&scene, |all| forged.sign(all)).await.refuses("no key of the provider");
-    signed_by(&scene, |all| next.sign(all)).await.refuses("no key of the provider");
+    signed_by(&scene, by_hmac).await.assert_refused("not signed by RSA");
+    signed_by(&scene, |_| "junk".to_owned()).await.assert_refused("not signed by RSA");
+    signed_by(&scene, |all| forged.sign(all)).await.assert_refused("no key of the provider");
+    signed_by(&scene, |all| next.sign(all)).await.assert_refused("no key of the provider");
     signed_by(&scene, |all| first.sign(all)).await.session();
 
     scene.provider.says().keys = vec![next.public()];
     signed_by(&scene, |all| next.sign(all)).await.session();
-    signed_by(&scene, |all| first.sign(all)).await.refuses("no key of the provider");
+    signed_by(&scene, |all| first.sign(all)).await.assert_refused("no key of the provider");
     scene.provider.says().keys[0]["use"] = "enc".into();
-    signed_by(&scene, |all| next.sign(all)).await.refuses("no key of the provider");
+    signed_by(&scene, |all| next.sign(all)).await.assert_refused("no key of the provider");
 }
 
 #[tokio::test]
 async fn an_answer_of_the_provider_counts_once_and_in_the_browser_that_asked() {
     let scene = Scene::start(WITH_SECRET).await;
-    let away = async || scene.away("", &json!({}), |all| scene.provider.key.sign(all)).await;
+    let away =
+        async || scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
     let ((query, cookie), (other_query, other)) = (away().await, away().await);
     for wrong in ["", other.as_str(), cookie.replace("::", ":operator:").as_str()] {
-        scene.back(&query, wrong).await.refuses("not started in this browser");
+        scene.back(&query, wrong).await.assert_refused("not started in this browser");
     }
     let stranger = scene.back("error=call+555&state=00", &cookie).await;
     assert!(stranger.status() == 400 && !stranger.0.contains("call 555"), "{stranger:?}");
     let state = query.split_once('&').unwrap().1;
     let declined =
         scene.back(&format!("error=no&error_description=%3Cb%3E&{state}"), &cookie).await;
-    declined.refuses("no (&lt;b&gt;)");
+    declined.assert_refused("no (&lt;b&gt;)");
     scene
         .back(&format!("{query}&iss=https://other.example"), &cookie)
         .await
-        .refuses("another issuer");
+        .assert_refused("another issuer");
     // An intercepted code, used with the attacker's own cookie and state.
     let stolen = format!("{}&{state}", other_query.split_once('&').unwrap().0);
-    scene.back(&stolen, &cookie).await.refuses("not started in this browser");
-    scene.back(&query, &cookie).await.refuses("has already ended");
+    scene.back(&stolen, &cookie).await.assert_refused("not started in this browser");
+    scene.back(&query, &cookie).await.assert_refused("has already ended");
     let (query, cookie) = away().await;
     scene.back(&query, &cookie).await.session();
-    scene.back(&query, &cookie).await.refuses("has already ended");
+    scene.back(&query, &cookie).await.assert_refused("has already ended");
 }
 
 #[tokio::test]
@@ -112,23 +116,24 @@ async fn a_provider_that_is_away_or_another_one_is_named() {
         ("authorization_endpoint", "javascript:1", "authorization_endpoint is not an https"),
     ] {
         scene.provider.says().description[key] = value.into();
-        scene.get("/sign-in", "").await.refuses(says);
+        scene.get("/sign-in", "").await.assert_refused(says);
         scene.provider.says().description = good.clone();
     }
     scene.provider.says().is_away = true;
-    scene.get("/sign-in", "").await.refuses("cannot be reached");
+    scene.get("/sign-in", "").await.assert_refused("cannot be reached");
     scene.provider.says().is_away = false;
-    let (query, cookie) = scene.away("", &json!({}), |all| scene.provider.key.sign(all)).await;
+    let (query, cookie) =
+        scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
     scene.provider.says().is_away = true;
-    scene.back(&query, &cookie).await.refuses("cannot be reached");
+    scene.back(&query, &cookie).await.assert_refused("cannot be reached");
     scene.provider.says().is_away = false;
 
     let secret = scene.folder.path().join("secret");
     tributary_files::save(&secret, b"of last year", true).unwrap();
-    scene.sign_in("", json!({})).await.refuses("invalid_client");
+    scene.sign_in("", json!({})).await.assert_refused("invalid_client");
     std::fs::remove_file(&secret).unwrap();
     let page = scene.sign_in("", json!({})).await;
-    page.refuses("log has the reason");
+    page.assert_refused("log has the reason");
     assert!(!page.0.contains(secret.to_str().unwrap()));
 }
 

@@ -14,7 +14,7 @@ use tributary_store::Store;
 use tributary_transport::{Fingerprint, Revocations};
 
 use crate::fixtures::sign_in::{Mock, SECRET};
-use crate::{Listening, Portal};
+use crate::{Portal, PortalListener};
 
 pub const WITH_SECRET: &str = "client_secret_file = \"secret\"";
 
@@ -48,12 +48,14 @@ impl Scene {
         let mut portals = Vec::new();
         for _ in 0..2 {
             let (pages, refused) = (config.portal.as_ref().unwrap(), Revocations::new([]).list());
-            let data_dir = tributary_control_plane::data_dir::DataDir::at(folder.path());
+            let data_dir = tributary_control_plane::data_dir::DataDir::new_unchecked(folder.path());
             let portal = Portal::new(store.clone(), key.clone(), refused, &config, pages, data_dir)
-                .with_sign_in(SignIn::of(&config, folder.path()).unwrap(), || Fingerprint([1; 32]));
+                .with_sign_in(SignIn::from_config(&config, folder.path()).unwrap(), || {
+                    Fingerprint([1; 32])
+                });
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             portals.push(listener.local_addr().unwrap());
-            tokio::spawn(Listening { listener, tls: None }.serve(portal));
+            tokio::spawn(PortalListener { listener, tls: None }.serve(portal));
         }
         Self { provider, store, actor: Actor::new(key, "test"), folder, config, portals }
     }
@@ -87,7 +89,7 @@ impl Scene {
     }
 
     /// Logs in at the provider, and returns the query string and cookie for the callback.
-    pub async fn away(
+    pub async fn visit_provider(
         &self,
         wishes: &str,
         changes: &Value,
@@ -100,13 +102,14 @@ impl Scene {
 
     /// Completes a sign-in with a token signed by the provider's key.
     pub async fn sign_in(&self, wishes: &str, changes: Value) -> Page {
-        let (query, cookie) = self.away(wishes, &changes, |all| self.provider.key.sign(all)).await;
+        let (query, cookie) =
+            self.visit_provider(wishes, &changes, |all| self.provider.key.sign(all)).await;
         self.back(&query, &cookie).await
     }
 
     /// Returns the audit log.
-    pub async fn record(&self) -> String {
-        self.store.own_record().await.unwrap().join("\n")
+    pub async fn audit_log(&self) -> String {
+        self.store.audit_log().await.unwrap().join("\n")
     }
 }
 
@@ -136,15 +139,15 @@ impl Page {
     }
 
     #[track_caller]
-    pub fn says(&self, words: &str) {
+    pub fn assert_contains(&self, words: &str) {
         assert!(self.0.contains(words), "{words}: {}", self.0);
     }
 
     /// Asserts that the page shows this refusal and the contact, and that no session was created.
     #[track_caller]
-    pub fn refuses(&self, words: &str) {
-        self.says(words);
-        self.says("ask the help desk");
+    pub fn assert_refused(&self, words: &str) {
+        self.assert_contains(words);
+        self.assert_contains("ask the help desk");
         assert!(self.status() >= 400 && self.cookie("tributary-portal").is_none(), "{}", self.0);
     }
 }

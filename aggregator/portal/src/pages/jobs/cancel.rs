@@ -4,21 +4,21 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Redirect;
 use maud::{Markup, html};
-use tributary_control_plane::api::caller::own_only;
+use tributary_control_plane::api::caller::required_owner;
 use tributary_control_plane::jobs::{cancellation, job_names};
 use tributary_render::forms;
 use tributary_store::{Job, JobState};
 
-use crate::request::page_content::{PageContent, Problem};
+use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// Whether the job is open and the visitor may cancel it.
 pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
-    let is_for = visitor
-        .member()
-        .is_some_and(|member| own_only(member).is_none() || job.submitter == member.to_string());
-    is_for
-        && visitor.admits("/jobs/{job}/cancel")
+    let is_allowed = visitor.member().is_some_and(|member| {
+        required_owner(member).is_none() || job.submitter == member.to_string()
+    });
+    is_allowed
+        && visitor.may_open("/jobs/{job}/cancel")
         && matches!(job.state, JobState::Waiting | JobState::Training)
 }
 
@@ -26,16 +26,16 @@ pub fn may_cancel(visitor: &Visitor, job: &Job) -> bool {
 ///
 /// # Errors
 /// If the job is unknown, has ended or belongs to another user.
-pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
-    let (_, token) = visitor.person()?;
-    let job = job_names::job(&visitor.view(), &id).await?;
+pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
+    let (_, token) = visitor.require_member()?;
+    let job = job_names::find_by_id(&visitor.view(), &id).await?;
     if !may_cancel(&visitor, &job) {
         let text = format!(
             "Job {id} was submitted by {} and is {}. Only a waiting or running job can be cancelled, by its \
              submitter or an operator.",
             job.submitter, job.state
         );
-        return Err(Problem::new(StatusCode::CONFLICT, "This job cannot be cancelled", &text));
+        return Err(ErrorPage::new(StatusCode::CONFLICT, "This job cannot be cancelled", &text));
     }
     let main = html! {
         p { "The job ends at once and cannot be resumed. The privacy cost of its rounds stays charged." }
@@ -49,10 +49,10 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
 ///
 /// # Errors
 /// As [`page`].
-pub async fn cancel(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, Problem> {
-    let (member, _) = visitor.person()?;
+pub async fn cancel(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
+    let (member, _) = visitor.require_member()?;
     let actor = visitor.actor()?;
-    cancellation::cancel(&visitor.portal.store, &id, actor.name(), own_only(member), &actor)
+    cancellation::cancel(&visitor.portal.store, &id, actor.name(), required_owner(member), &actor)
         .await?;
     Ok(Redirect::to(&format!("/jobs/{id}")))
 }

@@ -4,38 +4,38 @@ use axum::extract::{Path, Query};
 use maud::{Markup, PreEscaped, html};
 use serde::Deserialize;
 use tributary_control_plane::error::OperationError;
-use tributary_control_plane::jobs::{arrange, job_names};
+use tributary_control_plane::jobs::{job_names, queue};
 use tributary_control_plane::models::fairness;
 use tributary_job::EvaluationPoint;
 use tributary_job::JobSpec;
-use tributary_job::evaluation::{Interval, Measured, SQUARED_ERROR};
+use tributary_job::evaluation::{EvaluationMetrics, Interval, SQUARED_ERROR};
 use tributary_model_files::card::Fairness;
-use tributary_render::rounds::{self, Reading};
+use tributary_render::rounds::{self, MetricPoint};
 use tributary_render::{Section, Table};
 use tributary_store::JobState;
 
 use super::cancel::may_cancel;
 use super::{progress, waiting};
-use crate::content::figures::Figures;
+use crate::content::figures::JobFigures;
 use crate::pages::training;
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::turns::in_turn;
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// The refresh intervals in seconds for a running and for a waiting job.
-const LOOKS: (u32, u32) = (10, 30);
+const REFRESH_SECONDS: (u32, u32) = (10, 30);
 
 /// The query parameters of a page that refreshes itself.
 #[derive(Debug, Default, Deserialize)]
-pub struct Choice {
+pub struct RefreshParams {
     /// `no` disables the automatic refresh.
     #[serde(default)]
     reload: String,
 }
 
-impl Choice {
+impl RefreshParams {
     /// Whether the automatic refresh is disabled.
-    pub fn stays(&self) -> bool {
+    pub fn is_refresh_disabled(&self) -> bool {
         self.reload == "no"
     }
 }
@@ -47,19 +47,19 @@ impl Choice {
 pub async fn page(
     visitor: Visitor,
     Path(id): Path<String>,
-    Query(choice): Query<Choice>,
-) -> Result<PageContent, Problem> {
+    Query(params): Query<RefreshParams>,
+) -> Result<PageContent, ErrorPage> {
     let (store, who) = (visitor.portal.store.clone(), visitor.member().cloned());
-    let (view, records) = (visitor.view(), visitor.portal.records.clone());
-    let looked = in_turn(async move {
-        let job = job_names::job(&view, &id).await?;
-        let status = arrange::status_of(&view, &job).await?;
-        let figures = Figures::of(&store, &records, &job).await;
-        let groups = fairness::known_to(&store, &job, who.as_ref()).await?;
+    let (view, job_logs) = (visitor.view(), visitor.portal.job_logs.clone());
+    let loaded = run_throttled(async move {
+        let job = job_names::find_by_id(&view, &id).await?;
+        let status = queue::status_of(&view, &job).await?;
+        let figures = JobFigures::load(&store, &job_logs, &job).await;
+        let groups = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
         Ok::<_, OperationError>((job, status, figures, groups))
     });
-    let (job, status, figures, groups) = looked.await??;
-    let (spec, is_question) = (job.spec(), job.is_known_question());
+    let (job, status, figures, groups) = loaded.await??;
+    let (spec, is_question) = (job.spec(), job.is_known_query());
     let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
     let awaits_curve = is_open && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
     let cancel = html! {
@@ -74,10 +74,10 @@ pub async fn page(
         }
         (progress::section(&status, figures.as_ref().ok(), is_question))
         // The page's title already names the job.
-        (status.section().about(&status.stands()))
+        (status.section().with_subject(&status.describe_state()))
         @if let Err(damage) = &spec { p.problem.text { (damage.to_string()) } }
         @if let Ok(spec) = spec {
-            @if spec.is_question() { (Section::new("What it asks").say_all(spec.describe_question())) }
+            @if spec.is_query() { (Section::new("What it asks").paragraphs(spec.describe_query())) }
             (progress::agencies(&spec.agencies, &status, figures.as_ref().ok()))
             (costs(spec, &figures))
         }
@@ -95,31 +95,34 @@ pub async fn page(
         }
     };
     let reload = match status.state {
-        _ if choice.stays() => None,
-        JobState::Training => Some(LOOKS.0),
-        JobState::Waiting => Some(LOOKS.1),
+        _ if params.is_refresh_disabled() => None,
+        JobState::Training => Some(REFRESH_SECONDS.0),
+        JobState::Waiting => Some(REFRESH_SECONDS.1),
         JobState::Done | JobState::Failed => None,
     };
     Ok(PageContent { reload, ..PageContent::new(status.id.clone(), main) })
 }
 
-fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
-    let (section, promise) = (Section::new("What it costs"), spec.privacy.mode.promise());
+fn costs(spec: &JobSpec, figures: &anyhow::Result<JobFigures>) -> Section {
+    let (section, promise) = (Section::new("What it costs"), spec.privacy.mode.guarantee());
     let figures = match figures {
         Ok(figures) => figures,
         Err(error) => return section.warn([format!("The cost is not available: {error:#}")]),
     };
     let Some(reserved) = figures.reserved else {
-        return section.say(format!("No budget, since no noise is added: it {promise}."));
+        return section.paragraph(format!("No budget, since no noise is added: it {promise}."));
     };
-    let (most, delta) = (reserved.epsilon, reserved.delta);
+    let (max_epsilon, delta) = (reserved.epsilon, reserved.delta);
     let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the job log"));
-    let drawing =
-        (figures.spent.len() > 1).then(|| rounds::spent(&figures.spent, most).html("spent"));
+    let drawing = (figures.spent.len() > 1)
+        .then(|| rounds::spent_chart(&figures.spent, max_epsilon).html("spent"));
     section
-        .say(format!("It {promise}."))
+        .paragraph(format!("It {promise}."))
         .facts([
-            ("epsilon", format!("at most {most:.3} at delta {delta:e}, of every agency's budget")),
+            (
+                "epsilon",
+                format!("at most {max_epsilon:.3} at delta {delta:e}, of every agency's budget"),
+            ),
             ("spent", spent.unwrap_or_default()),
         ])
         .drawings(drawing.map(|svg| ("Privacy spent by round".to_owned(), svg)))
@@ -127,10 +130,12 @@ fn costs(spec: &JobSpec, figures: &anyhow::Result<Figures>) -> Section {
 
 /// Renders the learning curve with the first available metric of AUC, accuracy, share explained, mean absolute error
 /// and squared error. Warnings about features and unreliable figures appear above it, even without evaluations.
-fn quality(figures: &Figures, awaits_curve: bool) -> Markup {
+fn quality(figures: &JobFigures, awaits_curve: bool) -> Markup {
     let measured = || figures.evaluations.iter().filter_map(|point| point.measured.as_ref());
-    let has = |figure: fn(&Measured) -> Option<Interval>| measured().any(|m| figure(m).is_some());
-    let (measure, figure): (&str, fn(&Measured) -> Option<Interval>) = if has(|measured| {
+    let has = |figure: fn(&EvaluationMetrics) -> Option<Interval>| {
+        measured().any(|m| figure(m).is_some())
+    };
+    let (measure, figure): (&str, fn(&EvaluationMetrics) -> Option<Interval>) = if has(|measured| {
         measured.auc
     }) {
         ("AUC", |measured| measured.auc)
@@ -145,13 +150,14 @@ fn quality(figures: &Figures, awaits_curve: bool) -> Markup {
     };
     let reading = |point: &EvaluationPoint| {
         let Interval { value, low, high } = figure(point.measured.as_ref()?)?;
-        Some(Reading { round: point.round + 1, value, low, high, released: false })
+        Some(MetricPoint { round: point.round + 1, value, low, high, released: false })
     };
-    let readings: Vec<Reading> = figures.evaluations.iter().filter_map(reading).collect();
+    let readings: Vec<MetricPoint> = figures.evaluations.iter().filter_map(reading).collect();
     let rows = readings.iter();
-    let rows =
-        rows.map(|one| [one.round.to_string(), rounds::within(one.value, one.low, one.high)]);
-    let table = Table::of_numbers("Quality by round", ["after round", measure]).rows(rows);
+    let rows = rows.map(|one| {
+        [one.round.to_string(), rounds::format_with_margin(one.value, one.low, one.high)]
+    });
+    let table = Table::new_numeric("Quality by round", ["after round", measure]).rows(rows);
     html! {
         @if !readings.is_empty() || !figures.remarks.is_empty() || awaits_curve {
             section {
@@ -161,7 +167,7 @@ fn quality(figures: &Figures, awaits_curve: bool) -> Markup {
                     p.note { "Measured on the agencies' held-out records. The 95 % intervals cover sampling error and noise." }
                 }
                 @if readings.len() > 1 {
-                    @let chart = rounds::held_out(&readings, measure);
+                    @let chart = rounds::held_out_chart(&readings, measure);
                     h3 { (chart.title) }
                     (PreEscaped(chart.html("quality")))
                     details { summary { "Show as a table" } (table) }

@@ -12,24 +12,24 @@ use axum::extract::Query;
 use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_control_plane::error::OperationError;
-use tributary_control_plane::jobs::job_list::{self, Found, JobFilter};
+use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_render::forms::Field;
-use tributary_render::{Column, table, whole};
+use tributary_render::{Column, nowrap, table};
 use tributary_store::JobState;
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::turns::in_turn;
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// Jobs on one page.
-const SHOWN: usize = 100;
+const PAGE_SIZE: usize = 100;
 
 /// The filter and pagination parameters.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Choice {
+pub struct ListParams {
     words: String,
     dataset: String,
     state: String,
@@ -44,20 +44,23 @@ pub struct Choice {
 ///
 /// # Errors
 /// From the store.
-pub async fn page(visitor: Visitor, Query(choice): Query<Choice>) -> Result<PageContent, Problem> {
+pub async fn page(
+    visitor: Visitor,
+    Query(params): Query<ListParams>,
+) -> Result<PageContent, ErrorPage> {
     let view = visitor.view();
-    let after = choice.after.parse().unwrap_or(0);
+    let after = params.after.parse().unwrap_or(0);
     let filter = JobFilter {
-        words: choice.words,
-        dataset: choice.dataset,
-        state: choice.state,
-        by: choice.by,
-        retired: choice.all == "yes",
+        words: params.words,
+        dataset: params.dataset,
+        state: params.state,
+        by: params.by,
+        retired: params.all == "yes",
     };
     let wanted = filter.clone();
-    let looked = in_turn(async move {
-        let listed = job_list::listed(&view).await?;
-        let found = job_list::find(&view, &listed, &wanted, after, SHOWN).await?;
+    let loaded = run_throttled(async move {
+        let listed = job_list::list_jobs(&view).await?;
+        let found = job_list::find(&view, &listed, &wanted, after, PAGE_SIZE).await?;
         let (mut datasets, mut away) = (BTreeSet::new(), false);
         for job in listed {
             away |= job.retired;
@@ -65,23 +68,23 @@ pub async fn page(visitor: Visitor, Query(choice): Query<Choice>) -> Result<Page
         }
         Ok::<_, OperationError>((found, datasets, away && !wanted.retired))
     });
-    let (found, datasets, away) = looked.await??;
+    let (found, datasets, away) = loaded.await??;
     let rows: Vec<Vec<Markup>> = found.jobs.iter().map(row).collect();
     let columns = [
-        Column::Words("job"),
+        Column::Text("job"),
         Column::Name("dataset"),
-        Column::Words("stands"),
+        Column::Text("stands"),
         Column::Name("submitted by"),
         Column::Name("on"),
     ];
-    let asks = visitor.admits("/ask");
+    let asks = visitor.may_open("/ask");
     let main = html! {
-        @if found.there > 0 || !filter.is_empty() { (form(&filter, &datasets)) }
+        @if found.total > 0 || !filter.is_empty() { (form(&filter, &datasets)) }
         @if rows.is_empty() {
-            (nothing(&found, asks))
+            (empty_list(&found, asks))
         } @else {
             (table("Jobs, the newest first", &columns, &rows))
-            (others(&filter, &found, after))
+            (pagination(&filter, &found, after))
         }
         @if away { p { a href="/jobs?all=yes" { "Include retired jobs" } } }
     };
@@ -94,11 +97,11 @@ fn row(job: &JobStatus) -> Vec<Markup> {
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
     let minute = job.submitted_at.get(..16).unwrap_or_default().replace('T', " ");
     vec![
-        html! { div { a href={ "/jobs/" (job.id) } { (name) } div.note { (whole(&job.id)) } } },
-        whole(&job.dataset),
-        html! { div { (progress::in_short(job)) @if !why.is_empty() { div.note { (why) } } } },
-        whole(&job.submitter),
-        whole(&minute),
+        html! { div { a href={ "/jobs/" (job.id) } { (name) } div.note { (nowrap(&job.id)) } } },
+        nowrap(&job.dataset),
+        html! { div { (progress::compact_status(job)) @if !why.is_empty() { div.note { (why) } } } },
+        nowrap(&job.submitter),
+        nowrap(&minute),
     ]
 }
 
@@ -126,20 +129,20 @@ fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
     ];
     html! {
         form.filter role="search" action="/jobs" {
-            (words.line())
-            (Field { hint: "", ..dataset }.choice(&named))
-            (Field { hint: "", ..state }.choice(&states))
-            (by.line())
+            (words.text_input())
+            (Field { hint: "", ..dataset }.select(&named))
+            (Field { hint: "", ..state }.select(&states))
+            (by.text_input())
             @if filter.retired { input type="hidden" name="all" value="yes"; }
             button type="submit" { "Search" }
         }
     }
 }
 
-fn nothing(found: &Found, asks: bool) -> Markup {
+fn empty_list(found: &JobMatches, asks: bool) -> Markup {
     html! {
-        @if found.there > 0 {
-            p { "None of " (thousands(found.there as u64)) " jobs matches. Try fewer words, or " a href="/jobs" { "show all jobs" } "." }
+        @if found.total > 0 {
+            p { "None of " (format_thousands(found.total as u64)) " jobs matches. Try fewer words, or " a href="/jobs" { "show all jobs" } "." }
         } @else {
             p {
                 "There is no job yet. "
@@ -151,7 +154,7 @@ fn nothing(found: &Found, asks: bool) -> Markup {
 }
 
 /// Renders the pagination controls.
-fn others(filter: &JobFilter, found: &Found, after: usize) -> Markup {
+fn pagination(filter: &JobFilter, found: &JobMatches, after: usize) -> Markup {
     let last = after + found.jobs.len();
     let to = |words: &str, after: usize| {
         let after = after.to_string();
@@ -173,11 +176,11 @@ fn others(filter: &JobFilter, found: &Found, after: usize) -> Markup {
         }
     };
     html! {
-        @if found.fit > found.jobs.len() {
-            p { "Number " (after + 1) " to " (last) " of " (found.fit) "." }
+        @if found.matching > found.jobs.len() {
+            p { "Number " (after + 1) " to " (last) " of " (found.matching) "." }
         }
-        @if last < found.fit { (to("Earlier jobs", last)) }
-        @if after > 0 { (to("Later jobs", after.saturating_sub(SHOWN))) }
+        @if last < found.matching { (to("Earlier jobs", last)) }
+        @if after > 0 { (to("Later jobs", after.saturating_sub(PAGE_SIZE))) }
     }
 }
 
@@ -187,11 +190,11 @@ mod tests {
 
     #[test]
     fn an_empty_list_says_what_to_do_next() {
-        let none = |there| Found { jobs: Vec::new(), fit: 0, there };
+        let none = |there| JobMatches { jobs: Vec::new(), matching: 0, total: there };
         for (page, part) in [
-            (nothing(&none(0), true), "href=\"/ask\""),
-            (nothing(&none(0), false), "Researchers run queries"),
-            (nothing(&none(4000), true), "None of 4,000 jobs matches"),
+            (empty_list(&none(0), true), "href=\"/ask\""),
+            (empty_list(&none(0), false), "Researchers run queries"),
+            (empty_list(&none(4000), true), "None of 4,000 jobs matches"),
         ] {
             let page = page.into_string();
             assert!(page.contains(part), "{part}: {page}");

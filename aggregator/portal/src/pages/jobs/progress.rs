@@ -2,22 +2,22 @@
 
 use maud::{Markup, html};
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_render::{Column, Step, Tone, badge, progress, steps, table, whole};
+use tributary_render::{Column, Step, Tone, badge, nowrap, progress, steps, table};
 use tributary_store::JobState;
 use tributary_wire::reasons::RefusalReason;
 use tributary_wire::session::RefusalCode;
 
-use crate::content::figures::Figures;
+use crate::content::figures::JobFigures;
 
 /// Maximum number of agencies in a table that is expanded by default.
-const OPEN: usize = 20;
+const MAX_EXPANDED_AGENCIES: usize = 20;
 
 /// Returns the badge colour for a job's state.
 pub fn tone(job: &JobStatus) -> Tone {
     match job.state {
-        JobState::Waiting => Tone::Waits,
+        JobState::Waiting => Tone::Waiting,
         JobState::Training if job.stalled => Tone::Bad,
-        JobState::Training if !job.deferrals.is_empty() => Tone::Waits,
+        JobState::Training if !job.deferrals.is_empty() => Tone::Waiting,
         JobState::Training => Tone::Busy,
         JobState::Done => Tone::Good,
         JobState::Failed if job.is_cancelled() => Tone::Plain,
@@ -26,7 +26,7 @@ pub fn tone(job: &JobStatus) -> Tone {
 }
 
 /// Describes why an agency defers a job.
-pub fn waits_for(why: &RefusalReason) -> String {
+pub fn describe_deferral(why: &RefusalReason) -> String {
     match why.cause() {
         Some(RefusalCode::NotApproved) => "waits for a data steward".to_owned(),
         Some(RefusalCode::OutsideHours) => "waits for the hours of the policy".to_owned(),
@@ -35,17 +35,17 @@ pub fn waits_for(why: &RefusalReason) -> String {
 }
 
 /// Renders a job's status for lists: a progress bar if it is running, and otherwise a badge.
-pub fn in_short(job: &JobStatus) -> Markup {
+pub fn compact_status(job: &JobStatus) -> Markup {
     match job.state {
         JobState::Training if job.rounds > 0 => {
-            progress(&job.stands(), f64::from(job.round), f64::from(job.rounds))
+            progress(&job.describe_state(), f64::from(job.round), f64::from(job.rounds))
         }
-        _ => badge(tone(job), &JobStatus { rounds: 0, ..job.clone() }.stands()),
+        _ => badge(tone(job), &JobStatus { rounds: 0, ..job.clone() }.describe_state()),
     }
 }
 
 /// Renders a job's stages, rounds and estimated remaining time.
-pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) -> Markup {
+pub fn section(job: &JobStatus, figures: Option<&JobFigures>, is_question: bool) -> Markup {
     // A job that stopped early counts as complete.
     let (done, all) = (job.round, if job.state == JobState::Done { job.round } else { job.rounds });
     let reached = match job.state {
@@ -61,21 +61,23 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
     };
     let step = |at: usize| match at {
         _ if at < reached => Step::Done,
-        _ if at > reached => Step::Ahead,
+        _ if at > reached => Step::Pending,
         _ if job.state == JobState::Failed => Step::Failed,
-        _ => Step::Now,
+        _ => Step::Current,
     };
     let way: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
     let mut words = format!("{done} of {all} rounds are certified");
     // No estimate is possible while the job is stalled or lacks an agency.
-    let goes_on = job.state == JobState::Training
+    let is_progressing = job.state == JobState::Training
         && !job.stalled
         && job.missing.is_empty()
         && job.deferrals.is_empty();
-    let pace = figures.and_then(|figures| figures.pace).filter(|pace| goes_on && *pace > 0);
+    let pace = figures
+        .and_then(|figures| figures.mean_round_millis)
+        .filter(|pace| is_progressing && *pace > 0);
     if let Some(pace) = pace {
         let left = pace.saturating_mul(u64::from(all.saturating_sub(done))) / 1000;
-        words += &format!("; the rest takes {} at the current pace", about(left));
+        words += &format!("; the rest takes {} at the current pace", approximate_duration(left));
     }
     html! {
         section {
@@ -87,7 +89,7 @@ pub fn section(job: &JobStatus, figures: Option<&Figures>, is_question: bool) ->
 }
 
 /// Formats a duration approximately.
-fn about(seconds: u64) -> String {
+fn approximate_duration(seconds: u64) -> String {
     match seconds {
         0..60 => "less than a minute".to_owned(),
         60..90 => "about a minute".to_owned(),
@@ -98,29 +100,29 @@ fn about(seconds: u64) -> String {
 }
 
 /// Renders a job's agencies, starting with those that may need attention.
-pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&Figures>) -> Markup {
+pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&JobFigures>) -> Markup {
     let mut all: Vec<(&String, Option<(Tone, String)>)> =
-        names.iter().map(|name| (name, standing(name, job))).collect();
-    all.sort_by_key(|(_, stands)| !matches!(stands, Some((Tone::Waits | Tone::Bad, _))));
+        names.iter().map(|name| (name, agency_status(name, job))).collect();
+    all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Bad, _))));
     let rounds = figures.map_or(0, |figures| figures.spent.len()).max(job.round as usize);
-    let row = |(name, stands): &(&String, Option<(Tone, String)>)| {
-        let own = figures.map(|figures| figures.took_part.get(*name).copied().unwrap_or(0));
+    let row = |(name, status): &(&String, Option<(Tone, String)>)| {
+        let own = figures.map(|figures| figures.rounds_by_agency.get(*name).copied().unwrap_or(0));
         let own = own.map(|own| format!("{own} of {rounds}")).unwrap_or_default();
-        let mut cells = vec![whole(name)];
+        let mut cells = vec![nowrap(name)];
         cells.extend((rounds > 0).then(|| html! { (own) }));
-        cells.push(stands.as_ref().map(|(tone, words)| badge(*tone, words)).unwrap_or_default());
+        cells.push(status.as_ref().map(|(tone, words)| badge(*tone, words)).unwrap_or_default());
         cells
     };
     let mut columns = vec![Column::Name("agency")];
-    columns.extend((rounds > 0).then_some(Column::Words("in the sums of rounds")));
-    columns.extend(all.iter().any(|(_, stands)| stands.is_some()).then_some(Column::Words("now")));
+    columns.extend((rounds > 0).then_some(Column::Text("in the sums of rounds")));
+    columns.extend(all.iter().any(|(_, status)| status.is_some()).then_some(Column::Text("now")));
     let each = table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>());
     html! {
         section {
             h2 { "Agencies" }
             @if columns.len() == 1 {
                 p { (names.join(", ")) }
-            } @else if names.len() > OPEN {
+            } @else if names.len() > MAX_EXPANDED_AGENCIES {
                 details { summary { "All " (names.len()) " agencies" } (each) }
             } @else {
                 (each)
@@ -129,17 +131,17 @@ pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&Figures>) ->
     }
 }
 
-fn standing(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
+fn agency_status(name: &String, job: &JobStatus) -> Option<(Tone, String)> {
     if let Some(why) = job.sits_out.get(name) {
         return Some((Tone::Bad, format!("sits out: {why}")));
     }
     let waits = job.deferrals.iter().find(|one| one.agency == *name);
     if let Some(deferral) = waits.filter(|_| job.state == JobState::Training) {
-        return Some((Tone::Waits, waits_for(&deferral.reason)));
+        return Some((Tone::Waiting, describe_deferral(&deferral.reason)));
     }
     let lists = [
         (&job.missing, Tone::Bad, "not connected"),
-        (&job.asked, Tone::Waits, "has not accepted yet"),
+        (&job.asked, Tone::Waiting, "has not accepted yet"),
         (&job.waiting_for, Tone::Busy, "awaited"),
         (&job.survivors_last, Tone::Good, "takes part"),
     ];
@@ -159,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_job_is_at_one_step_and_says_how_long_the_rest_takes() {
-        let figures = Figures { pace: Some(4000), ..Figures::default() };
+        let figures = JobFigures { mean_round_millis: Some(4000), ..JobFigures::default() };
         let runs = job(JobState::Training, 25);
         let asked = vec!["va".to_owned()];
         for (job, part, has_time) in [
@@ -185,7 +187,10 @@ mod tests {
         let mut runs = job(JobState::Training, 25);
         runs.sits_out.insert("va".to_owned(), "<refused>".to_owned());
         runs.missing.push("va".to_owned());
-        let figures = Figures { took_part: [("nih".to_owned(), 24)].into(), ..Figures::default() };
+        let figures = JobFigures {
+            rounds_by_agency: [("nih".to_owned(), 24)].into(),
+            ..JobFigures::default()
+        };
         let page = agencies(&["nih".into(), "va".into()], &runs, Some(&figures)).into_string();
         let parts = [">va<", ">0 of 25<", "sits out: &lt;refused&gt;", ">24 of 25<", "takes part"];
         assert!(parts.map(|part| page.find(part).unwrap()).is_sorted(), "{page}");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_control_plane::text::some_of;
+use tributary_control_plane::text::join_truncated;
 use tributary_store::JobState;
 use tributary_wire::reasons::{PauseReason, WaitReason};
 use tributary_wire::session::RefusalCode;
@@ -30,7 +30,7 @@ pub fn section(job: &JobStatus, actions: &Markup) -> Markup {
 }
 
 fn names<T: AsRef<str>>(agencies: &[T]) -> String {
-    some_of(agencies, MAX_NAMES).unwrap_or_else(|| "some agencies".to_owned())
+    join_truncated(agencies, MAX_NAMES).unwrap_or_else(|| "some agencies".to_owned())
 }
 
 fn in_queue(job: &JobStatus) -> String {

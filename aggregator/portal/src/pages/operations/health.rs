@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use tributary_control_plane::notices::certificates::{Expiry, Holder};
-use tributary_control_plane::text::some_of;
+use tributary_control_plane::text::join_truncated;
 use tributary_job::version::MANIFEST_VERSION;
-use tributary_render::{Column, Text, Tone, badge, facts, table, whole};
-use tributary_value::calendar::{DAY, utc_day};
+use tributary_render::{Column, Text, Tone, badge, facts, nowrap, table};
+use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use super::members::{MAX_ROWS, omitted};
@@ -23,7 +23,7 @@ const MAX_NAMES: usize = 12;
 pub fn problems(state: &Operations, now: i64) -> Markup {
     let mut found: Vec<(Tone, &str, Markup)> = Vec::new();
     let mut add = |tone, kind, subject: Option<String>, remedy: &str| {
-        let text = |subject| html! { (subject) p.note { (Text::marked(remedy)) } };
+        let text = |subject| html! { (subject) p.note { (Text::from_markdown(remedy)) } };
         found.extend(subject.map(|subject| (tone, kind, text(subject))));
     };
     for fault in &state.faults {
@@ -35,7 +35,7 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
     let enrolled = state.agencies.iter().filter(|agency| !agency.report.revoked);
     let absent = |is_meant: fn(&AgencyState) -> bool| {
         let absent = enrolled.clone().filter(|agency| agency.session.is_none() && is_meant(agency));
-        some_of(absent.map(|agency| agency.report.agency.as_str()), MAX_NAMES)
+        join_truncated(absent.map(|agency| agency.report.agency.as_str()), MAX_NAMES)
     };
     add(
         Tone::Bad,
@@ -50,8 +50,8 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         "Jobs continue without them if they can. `agency-node status` at the agency gives the cause.",
     );
     let due = state.certificates.iter().filter(|one| one.is_due || one.ends <= now);
-    let due = some_of(due.map(|one| one.holder.to_string()), MAX_NAMES);
-    add(Tone::Waits, "renewal due", due, "The list of certificates below says what to do.");
+    let due = join_truncated(due.map(|one| one.holder.to_string()), MAX_NAMES);
+    add(Tone::Waiting, "renewal due", due, "The list of certificates below says what to do.");
     let blocked = state.open_jobs.iter().filter(|job| {
         job.stalled
             || job.pause_reason == Some(PauseReason::Halted)
@@ -76,10 +76,10 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
 
 /// The certificates that expire soon, and the dates of the aggregator's own.
 pub fn certificates(state: &Operations, now: i64) -> Markup {
-    let is_soon = |one: &&Expiry| one.is_due || one.ends <= now + LISTED_DAYS * DAY;
+    let is_soon = |one: &&Expiry| one.is_due || one.ends <= now + LISTED_DAYS * SECONDS_PER_DAY;
     let soon: Vec<&Expiry> = state.certificates.iter().filter(is_soon).collect();
     let row = |one: &&Expiry| {
-        let left = match (one.ends - now).div_euclid(DAY) {
+        let left = match (one.ends - now).div_euclid(SECONDS_PER_DAY) {
             ..0 => "expired".to_owned(),
             0 => "less than a day".to_owned(),
             1 => "1 day".to_owned(),
@@ -87,17 +87,17 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
         };
         let tone = if one.is_due || one.ends <= now { Tone::Bad } else { Tone::Plain };
         vec![
-            whole(&one.holder.to_string()),
-            whole(&utc_day(one.ends)),
+            nowrap(&one.holder.to_string()),
+            nowrap(&format_utc_date(one.ends)),
             badge(tone, &left),
-            html! { div { (Text::marked(renewal(&one.holder))) } },
+            html! { div { (Text::from_markdown(renewal(&one.holder))) } },
         ]
     };
     let columns = [
         Column::Name("holder"),
         Column::Name("expires"),
-        Column::Words("time left"),
-        Column::Words("renewal"),
+        Column::Text("time left"),
+        Column::Text("renewal"),
     ];
     let rows: Vec<_> = soon.iter().take(MAX_ROWS).map(row).collect();
     let later = state.certificates.iter().filter(|one| !is_soon(one));
@@ -109,7 +109,7 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
                 (omitted(soon.len(), "`aggregator certificate list` shows all."))
             }
             @for one in later.filter(|one| !matches!(one.holder, Holder::Member(_))) {
-                p.note { "The certificate of " (one.holder.to_string()) " is valid until " (utc_day(one.ends)) "." }
+                p.note { "The certificate of " (one.holder.to_string()) " is valid until " (format_utc_date(one.ends)) "." }
             }
         }
     }
@@ -133,11 +133,11 @@ pub fn versions(state: &Operations) -> Markup {
     }
     let mut lines = vec![("this aggregator".to_owned(), env!("CARGO_PKG_VERSION").to_owned())];
     lines.extend(state.processes.iter().map(|process| {
-        let since = utc_day(process.since);
+        let since = format_utc_date(process.since);
         (format!("process {}", process.name), format!("{}, since {since}", process.software))
     }));
     lines.extend(by_version.iter().take(MAX_ROWS).map(|(version, agencies)| {
-        let agencies = some_of(agencies, MAX_NAMES).unwrap_or_default();
+        let agencies = join_truncated(agencies, MAX_NAMES).unwrap_or_default();
         ("connected nodes".to_owned(), format!("{version} at {agencies}"))
     }));
     let lines: Vec<_> = lines.iter().map(|(what, version)| (what.as_str(), version)).collect();
@@ -148,7 +148,7 @@ pub fn versions(state: &Operations) -> Markup {
         section {
             h2 { "Versions" }
             (facts(&lines))
-            @if let Some(older) = some_of(older, MAX_NAMES) {
+            @if let Some(older) = join_truncated(older, MAX_NAMES) {
                 p.problem { "Jobs that need the newest features wait until these agencies update their nodes: " (older) "." }
             }
         }

@@ -2,10 +2,10 @@
 
 use maud::{Markup, html};
 use tributary_control_plane::projects::ProjectStatus;
-use tributary_control_plane::text::some_of;
-use tributary_render::{Column, Text, Tone, badge, table, whole};
-use tributary_value::calendar::utc_day;
-use tributary_value::number::thousands;
+use tributary_control_plane::text::join_truncated;
+use tributary_render::{Column, Text, Tone, badge, nowrap, table};
+use tributary_value::calendar::format_utc_date;
+use tributary_value::number::format_thousands;
 
 use crate::content::operations::{Access, AgencyState, PersonState};
 
@@ -24,27 +24,30 @@ pub fn agencies(all: &[AgencyState], wanted: &str) -> Markup {
         let (tone, state) = match (&agency.session, agency.away_since) {
             _ if agency.report.revoked => (Tone::Plain, "revoked".to_owned()),
             (Some(session), _) => {
-                (Tone::Good, format!("connected since {}", utc_day(session.since)))
+                (Tone::Good, format!("connected since {}", format_utc_date(session.since)))
             }
-            (None, Some(since)) => {
-                (Tone::Bad, format!("away since {}: outdated budget ledger", utc_day(since)))
-            }
+            (None, Some(since)) => (
+                Tone::Bad,
+                format!("away since {}: outdated budget ledger", format_utc_date(since)),
+            ),
             (None, None) => (Tone::Bad, "not connected".to_owned()),
         };
         let certificate = agency.report.certificate.as_ref();
         vec![
-            whole(agency.report.agency.as_str()),
+            nowrap(agency.report.agency.as_str()),
             badge(tone, &state),
             html! { @if let Some(session) = &agency.session { (session.software) } },
-            html! { (some_of(&agency.datasets, MAX_NAMES).unwrap_or_else(|| "none".to_owned())) },
-            whole(&certificate.map_or_else(|| "none".to_owned(), |(_, ends)| utc_day(*ends))),
+            html! { (join_truncated(&agency.datasets, MAX_NAMES).unwrap_or_else(|| "none".to_owned())) },
+            nowrap(
+                &certificate.map_or_else(|| "none".to_owned(), |(_, ends)| format_utc_date(*ends)),
+            ),
         ]
     };
     let columns = [
         Column::Name("agency"),
-        Column::Words("state"),
-        Column::Words("version"),
-        Column::Words("datasets"),
+        Column::Text("state"),
+        Column::Text("version"),
+        Column::Text("datasets"),
         Column::Name("certificate until"),
     ];
     let commands =
@@ -66,20 +69,20 @@ pub fn people(all: &[PersonState], wanted: &str) -> Markup {
             Access::Revoked => (Tone::Plain, "revoked"),
         };
         let account = person.account.as_ref();
-        let sign_in =
-            account.map(|one| format!("organisation, last on {}", utc_day(one.signed_in_at)));
+        let sign_in = account
+            .map(|one| format!("organisation, last on {}", format_utc_date(one.signed_in_at)));
         vec![
-            html! { div { (whole(&person.member)) div.note { (person.description) } } },
+            html! { div { (nowrap(&person.member)) div.note { (person.description) } } },
             badge(tone, state),
-            whole(&utc_day(person.enrolled_at)),
+            nowrap(&format_utc_date(person.enrolled_at)),
             html! { (sign_in.as_deref().unwrap_or("token or link")) },
         ]
     };
     let columns = [
-        Column::Words("role and name"),
-        Column::Words("state"),
+        Column::Text("role and name"),
+        Column::Text("state"),
         Column::Name("since"),
-        Column::Words("sign-in"),
+        Column::Text("sign-in"),
     ];
     let commands = "`aggregator role token` gives a role, and `aggregator role revoke` ends one.";
     section("People", &columns, &found, row, commands)
@@ -96,18 +99,18 @@ pub fn projects(all: &[ProjectStatus], wanted: &str) -> Markup {
         let (name, project) = (status.name(), &status.project);
         vec![
             html! { div { a href={ "/projects/" (name) } { (name) } div.note { (project.title) } } },
-            html! { (some_of(&project.members, MAX_NAMES).unwrap_or_else(|| "none".to_owned())) },
-            html! { (status.in_short()) },
+            html! { (join_truncated(&project.members, MAX_NAMES).unwrap_or_else(|| "none".to_owned())) },
+            html! { (status.summary()) },
         ]
     };
-    let columns = [Column::Words("project"), Column::Words("members"), Column::Words("state")];
+    let columns = [Column::Text("project"), Column::Text("members"), Column::Text("state")];
     section("Projects", &columns, &found, row, "`aggregator project` creates and changes projects.")
 }
 
 /// A note that a table of `total` rows was cut; `remedy` is Markdown.
 pub fn omitted(total: usize, remedy: &str) -> Markup {
     html! {
-        @if total > MAX_ROWS { p { "These are the first " (MAX_ROWS) " of " (thousands(total)) ". " (Text::marked(remedy)) } }
+        @if total > MAX_ROWS { p { "These are the first " (MAX_ROWS) " of " (format_thousands(total)) ". " (Text::from_markdown(remedy)) } }
     }
 }
 
@@ -124,7 +127,7 @@ fn section<T>(
             h2 { (title) }
             @if rows.is_empty() { p { "None found." } } @else { (table(title, columns, &rows)) }
             (omitted(found.len(), "Search for a name to find the others."))
-            p.note { (Text::marked(commands)) }
+            p.note { (Text::from_markdown(commands)) }
         }
     }
 }

@@ -11,11 +11,11 @@ use serde::Deserialize;
 use tributary_control_plane::unix_now;
 use tributary_render::forms::{self, Field};
 use tributary_render::{Tile, tiles};
-use tributary_value::number::thousands;
+use tributary_value::number::format_thousands;
 
 use crate::content::operations::{Access, Operations};
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::turns::in_turn;
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// The address of the page.
@@ -33,10 +33,13 @@ pub struct Search {
 ///
 /// # Errors
 /// From the store.
-pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<PageContent, Problem> {
+pub async fn page(
+    visitor: Visitor,
+    Query(search): Query<Search>,
+) -> Result<PageContent, ErrorPage> {
     let now = unix_now();
     let read = async move { Operations::read(&visitor.portal, &visitor.view(), now).await };
-    let state = in_turn(read).await??;
+    let state = run_throttled(read).await??;
     let field = Field {
         name: "name",
         label: "Find an agency, a person or a project",
@@ -49,7 +52,7 @@ pub async fn page(visitor: Visitor, Query(search): Query<Search>) -> Result<Page
         (health::problems(&state, now))
         (health::certificates(&state, now))
         (health::versions(&state))
-        (forms::search(&format!("{PATH}#agencies"), &field.line(), "Search"))
+        (forms::search(&format!("{PATH}#agencies"), &field.text_input(), "Search"))
         (members::agencies(&state.agencies, &wanted))
         (members::people(&state.people, &wanted))
         (members::projects(&state.projects, &wanted))
@@ -64,9 +67,9 @@ fn totals(state: &Operations) -> Vec<Tile> {
     let projects = state.projects.iter().filter(|project| !project.is_over).count();
     [
         (format!("{connected} of {}", enrolled().count()), "agencies connected", "#agencies"),
-        (thousands(people), "roles held by people", "#people"),
-        (thousands(projects), "open projects", "#projects"),
-        (thousands(state.open_jobs.len()), "jobs running or waiting", "/jobs?state=open"),
+        (format_thousands(people), "roles held by people", "#people"),
+        (format_thousands(projects), "open projects", "#projects"),
+        (format_thousands(state.open_jobs.len()), "jobs running or waiting", "/jobs?state=open"),
     ]
     .map(|(number, words, address)| Tile { number, words: words.into(), address: address.into() })
     .into()

@@ -8,19 +8,21 @@ use axum::response::Response;
 use maud::{Markup, html};
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_control_plane::jobs::{StoredJob, arrange, job_names};
-use tributary_control_plane::query::{AnswerContent, Ended, PATIENCE, Words};
+use tributary_control_plane::jobs::{StoredJob, job_names, queue};
+use tributary_control_plane::query::{
+    AnswerContent, ProgressMessages, RECONNECT_GRACE, WaitOutcome,
+};
 use tributary_control_plane::unix_now;
 use tributary_store::JobState;
 
-use super::{analysis, drawn, offer};
-use crate::content::answers::{Given, give, question};
-use crate::pages::jobs::job::Choice;
-use crate::request::page_content::{self, PageContent, Problem};
+use super::{analysis, rendering, study_hint};
+use crate::content::answers::{LoadedAnswer, load_answer, query_spec};
+use crate::pages::jobs::job::RefreshParams;
+use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// The label of the button that repeats a query.
-pub const AGAIN: &str = "Ask again, at the full cost";
+pub const REPEAT_LABEL: &str = "Ask again, at the full cost";
 
 /// Renders the page, which refreshes itself until the query ends.
 ///
@@ -29,36 +31,36 @@ pub const AGAIN: &str = "Ask again, at the full cost";
 pub async fn page(
     visitor: Visitor,
     Path(id): Path<String>,
-    Query(choice): Query<Choice>,
-) -> Result<PageContent, Problem> {
-    let job = job_names::job(&visitor.view(), &id).await?;
-    let (spec, status) = (question(&job)?, arrange::status_of(&visitor.view(), &job).await?);
+    Query(params): Query<RefreshParams>,
+) -> Result<PageContent, ErrorPage> {
+    let job = job_names::find_by_id(&visitor.view(), &id).await?;
+    let (spec, status) = (query_spec(&job)?, queue::status_of(&visitor.view(), &job).await?);
     let age = u64::try_from(unix_now().saturating_sub(job.submitted_at)).unwrap_or(0);
     let since = Duration::from_secs(age);
-    let ended = Ended::of(&status, since >= PATIENCE);
+    let ended = WaitOutcome::from_status(&status, since >= RECONNECT_GRACE);
     let (main, button) = match &ended {
-        Ok(Some(Ended::Done)) => {
+        Ok(Some(WaitOutcome::Done)) => {
             let entries = catalogue::all(&visitor.view()).await?;
-            (shown(&visitor, job.clone(), &entries).await?, Some(AGAIN))
+            (render_answer(&visitor, job.clone(), &entries).await?, Some(REPEAT_LABEL))
         }
-        Ok(Some(ended)) => (without(ended), Some("Ask the others")),
+        Ok(Some(ended)) => (no_answer_section(ended), Some("Ask the others")),
         Ok(None) => {
-            let offer = offer::while_waiting(&visitor, spec, &status).await?;
+            let offer = study_hint::while_waiting(&visitor, spec, &status).await?;
             (html! { (waiting(&status, since)) (offer) }, None)
         }
         Err(error) => (html! { p.problem { (error.to_string()) "." } }, Some("Ask again")),
     };
     let main = html! {
         (main)
-        @if let Some(words) = button { (again(&visitor, &id, words)) }
+        @if let Some(words) = button { (repeat_button(&visitor, &id, words)) }
         section {
             h2 { "What was asked" }
-            @for line in spec.describe_question() { p { (line) } }
+            @for line in spec.describe_query() { p { (line) } }
         }
         p { a href={ "/jobs/" (id) } { "Its job" } ": " (id) }
     };
-    let goes_on = matches!(status.state, JobState::Waiting | JobState::Training);
-    let reload = (goes_on && !choice.stays()).then(|| pause(age));
+    let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
+    let reload = (is_open && !params.is_refresh_disabled()).then(|| refresh_seconds(age));
     Ok(PageContent { reload, ..PageContent::new("Query and answer", main) })
 }
 
@@ -69,20 +71,22 @@ pub async fn page(
 pub async fn file(
     visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorPage> {
     let none =
-        || Problem::unknown("The query's page links to its answer once that is available.");
-    let job = job_names::job(&visitor.view(), &id).await?;
-    question(&job)?;
-    let wanted = drawn::File::named(&name);
+        || ErrorPage::not_found("The query's page links to its answer once that is available.");
+    let job = job_names::find_by_id(&visitor.view(), &id).await?;
+    query_spec(&job)?;
+    let wanted = rendering::AnswerFile::from_name(&name);
     if job.state != JobState::Done || (wanted.is_none() && !analysis::is_file(&name)) {
         return Err(none());
     }
     let entries = catalogue::all(&visitor.view()).await?;
-    let given = give(&visitor, job, &entries).await?;
-    let file = match &given.answered.content {
-        AnswerContent::Table(answer) => wanted.and_then(|wanted| wanted.of(&given, answer)),
-        AnswerContent::Analysis(outcome) => analysis::file(&given, outcome, &name),
+    let loaded = load_answer(&visitor, job, &entries).await?;
+    let file = match &loaded.verified.content {
+        AnswerContent::Table(answer) => {
+            wanted.and_then(|wanted| wanted.render_content(&loaded, answer))
+        }
+        AnswerContent::Analysis(outcome) => analysis::file(&loaded, outcome, &name),
     };
     let (kind, text) = file.ok_or_else(none)?;
     Ok(page_content::download(kind, &format!("{id}-{name}"), Body::from(text)))
@@ -92,24 +96,24 @@ pub async fn file(
 ///
 /// # Errors
 /// If the evidence fails verification, or from the store.
-pub async fn shown(
+pub async fn render_answer(
     visitor: &Visitor,
     job: StoredJob,
     entries: &[Entry],
-) -> Result<Markup, Problem> {
-    let Given { answered, cost, warnings } = give(visitor, job, entries).await?;
-    let (figures, files) = match &answered.content {
-        AnswerContent::Table(answer) => drawn::answer(&answered, answer),
-        AnswerContent::Analysis(outcome) => analysis::result(&answered.job, outcome),
+) -> Result<Markup, ErrorPage> {
+    let LoadedAnswer { verified, cost, warnings } = load_answer(visitor, job, entries).await?;
+    let (figures, files) = match &verified.content {
+        AnswerContent::Table(answer) => rendering::answer(&verified, answer),
+        AnswerContent::Analysis(outcome) => analysis::result(&verified.job, outcome),
     };
     let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
-    let (agencies, attempts) = (answered.agencies(None), answered.failed_attempts() + 1);
+    let (agencies, attempts) = (verified.describe_agencies(None), verified.failed_attempts() + 1);
     Ok(html! {
         section {
             h2 { "The answer" }
             @for warning in &warnings { p.problem { (warning) "." } }
             (figures)
-            p { (agencies) ", on " (answered.day()) "." (answered.rows_of_persons()) (cost) }
+            p { (agencies) ", on " (verified.day()) "." (verified.describe_person_limit()) (cost) }
             @if attempts > 1 { p.note { "It took " (attempts) " attempts, each at this cost at most." } }
             (files)
         }
@@ -117,17 +121,17 @@ pub async fn shown(
 }
 
 /// Renders the button that repeats a query, if the visitor may submit one.
-pub fn again(visitor: &Visitor, id: &str, words: &str) -> Markup {
+pub fn repeat_button(visitor: &Visitor, id: &str, words: &str) -> Markup {
     html! {
-        @if visitor.admits("/answers/{job}/again") {
+        @if visitor.may_open("/answers/{job}/again") {
             form action={ "/answers/" (id) "/again" } { button type="submit" { (words) } }
         }
     }
 }
 
 /// Renders the agencies that prevented an answer, with the reason.
-fn without(ended: &Ended) -> Markup {
-    let (agencies, why) = ended.without().unwrap_or_default();
+fn no_answer_section(ended: &WaitOutcome) -> Markup {
+    let (agencies, why) = ended.blocking_agencies().unwrap_or_default();
     html! {
         section {
             h2 { "No answer" }
@@ -137,7 +141,7 @@ fn without(ended: &Ended) -> Markup {
 }
 
 fn waiting(status: &JobStatus, since: Duration) -> Markup {
-    let lines = Words::default().new_lines(status, since);
+    let lines = ProgressMessages::default().new_lines(status, since);
     html! {
         section {
             h2 { "No answer yet" }
@@ -152,6 +156,6 @@ fn waiting(status: &JobStatus, since: Duration) -> Markup {
 
 /// Returns the refresh interval in seconds. It grows with the query's age, because an answer takes seconds and an
 /// approval days.
-fn pause(age: u64) -> u32 {
+fn refresh_seconds(age: u64) -> u32 {
     u32::try_from(age / 10).unwrap_or(u32::MAX).clamp(1, 30)
 }

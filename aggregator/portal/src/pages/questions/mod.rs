@@ -3,7 +3,7 @@
 mod analysis;
 pub mod answer;
 pub mod ask;
-pub(crate) mod drawn;
-pub(crate) mod offer;
-pub(crate) mod question;
+pub(crate) mod preview;
+pub(crate) mod rendering;
 pub mod repeated;
+pub(crate) mod study_hint;

@@ -4,27 +4,27 @@
 use axum::extract::Path;
 use axum::response::Redirect;
 use maud::{Markup, html};
-use tributary_control_plane::api::caller::own_only;
+use tributary_control_plane::api::caller::required_owner;
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::error::OperationError;
-use tributary_control_plane::jobs::{arrange, cancellation, job_names};
+use tributary_control_plane::jobs::{cancellation, job_names, queue};
 use tributary_control_plane::query::driver::Reuse;
-use tributary_control_plane::query::{Ended, Inquiry, agencies_in_words};
+use tributary_control_plane::query::{PreparedQuery, WaitOutcome, format_agency_count};
 use tributary_control_plane::studies;
 use tributary_control_plane::view::View;
 use tributary_render::forms;
 
-use super::question;
+use super::preview;
 use crate::content::answers;
-use crate::content::asking::{self, New, Prepared};
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::trouble::Trouble;
-use crate::request::turns::in_turn;
+use crate::content::query_form::{self, NewQuery, QueryPreview};
+use crate::request::error::PortalError;
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// An earlier query, prepared for resubmission.
-struct Again {
-    inquiry: Inquiry,
+struct RepeatedQuery {
+    inquiry: PreparedQuery,
     /// An answer that the earlier job has is not reused: the visitor wants a new one.
     reuse: Reuse,
     /// Whether the earlier job is still waiting for an agency that is now omitted.
@@ -33,24 +33,25 @@ struct Again {
     entries: Vec<Entry>,
 }
 
-impl Again {
-    async fn of(view: &View, id: &str) -> Result<Self, Trouble> {
-        let job = job_names::job(view, id).await?;
-        let spec = answers::question(&job)?;
+impl RepeatedQuery {
+    async fn load(view: &View, id: &str) -> Result<Self, PortalError> {
+        let job = job_names::find_by_id(view, id).await?;
+        let spec = answers::query_spec(&job)?;
         let entries = catalogue::all(view).await?;
         let study = match &spec.study {
             Some(hash) => Some(studies::status(view, hash).await?),
             None => None,
         };
-        let none = || Problem::unknown("This job is not a query.");
-        let mut inquiry = Inquiry::again(spec, &entries, study.as_ref()).ok_or_else(none)?;
-        let status = arrange::status_of(view, &job).await?;
-        let ended = Ended::of(&status, true).unwrap_or_default();
-        if let Some((agencies, why)) = ended.as_ref().and_then(Ended::without) {
+        let none = || ErrorPage::not_found("This job is not a query.");
+        let mut inquiry =
+            PreparedQuery::from_earlier_job(spec, &entries, study.as_ref()).ok_or_else(none)?;
+        let status = queue::status_of(view, &job).await?;
+        let ended = WaitOutcome::from_status(&status, true).unwrap_or_default();
+        if let Some((agencies, why)) = ended.as_ref().and_then(WaitOutcome::blocking_agencies) {
             inquiry.leave_out(&agencies, &why);
         }
-        let reuse = if ended == Some(Ended::Done) { Reuse::Never } else { Reuse::Allowed };
-        Ok(Self { inquiry, reuse, entries, waits: matches!(ended, Some(Ended::Missing(_))) })
+        let reuse = if ended == Some(WaitOutcome::Done) { Reuse::Never } else { Reuse::Allowed };
+        Ok(Self { inquiry, reuse, entries, waits: matches!(ended, Some(WaitOutcome::Missing(_))) })
     }
 }
 
@@ -58,17 +59,18 @@ impl Again {
 ///
 /// # Errors
 /// If the job is not a query or too few agencies remain, or from the store.
-pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, Problem> {
-    let ((_, token), who, asked) = (visitor.person()?, visitor.clone(), id.clone());
-    let prepared = in_turn(async move {
-        let Again { inquiry, entries, reuse, .. } = Again::of(&who.view(), &asked).await?;
-        asking::prepare(&who, inquiry, &entries, reuse).await
+pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
+    let ((_, token), who, asked) = (visitor.require_member()?, visitor.clone(), id.clone());
+    let prepared = run_throttled(async move {
+        let RepeatedQuery { inquiry, entries, reuse, .. } =
+            RepeatedQuery::load(&who.view(), &asked).await?;
+        query_form::preview_query(&who, inquiry, &entries, reuse).await
     });
     let main = match prepared.await?? {
-        Prepared::Known { job, .. } => html! {
+        QueryPreview::Known { job, .. } => html! {
             p { "These agencies were asked before: " a href={ "/answers/" (job) } { "see their answer" } "." }
         },
-        Prepared::New(new) => costs(&new, &id, token),
+        QueryPreview::New(new) => costs(&new, &id, token),
     };
     let main = html! { (main) p { a href={ "/answers/" (id) } { "Back to the query" } } };
     Ok(PageContent::new("Ask again", main))
@@ -78,12 +80,13 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
 ///
 /// # Errors
 /// As [`page`], and if the user's queue quota is reached.
-pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, Problem> {
-    let asked = in_turn(async move {
-        let Again { inquiry, reuse, waits, .. } = Again::of(&visitor.view(), &id).await?;
-        let job = asking::ask(&visitor, inquiry, reuse).await?;
+pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
+    let asked = run_throttled(async move {
+        let RepeatedQuery { inquiry, reuse, waits, .. } =
+            RepeatedQuery::load(&visitor.view(), &id).await?;
+        let job = query_form::submit_query(&visitor, inquiry, reuse).await?;
         if waits && job != id {
-            let (own_only, actor) = (own_only(visitor.person()?.0), visitor.actor()?);
+            let (own_only, actor) = (required_owner(visitor.require_member()?.0), visitor.actor()?);
             let ended =
                 cancellation::cancel(&visitor.portal.store, &id, actor.name(), own_only, &actor);
             match ended.await {
@@ -92,19 +95,19 @@ pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, P
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok::<_, Trouble>(job)
+        Ok::<_, PortalError>(job)
     });
     let job = asked.await??;
     Ok(Redirect::to(&format!("/answers/{job}")))
 }
 
-fn costs(new: &New, id: &str, token: &str) -> Markup {
+fn costs(new: &NewQuery, id: &str, token: &str) -> Markup {
     let (action, button) =
-        (format!("/answers/{id}/again"), agencies_in_words(new.spec.agencies.len()));
+        (format!("/answers/{id}/again"), format_agency_count(new.spec.agencies.len()));
     html! {
         section {
             h2 { "What it costs" }
-            (question::costs(new))
+            (preview::costs(new))
             (forms::post(&action, token, &Markup::default(), &format!("Ask {button}")))
         }
     }

@@ -4,31 +4,31 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Redirect;
 use maud::{Markup, html};
-use tributary_control_plane::api::caller::own_only;
+use tributary_control_plane::api::caller::required_owner;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_render::forms;
 
-use crate::request::page_content::{PageContent, Problem};
+use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// Whether the study is open and the visitor may close it.
 pub fn may_close(visitor: &Visitor, study: &StudyStatus) -> bool {
-    let is_for = visitor.member().is_some_and(|member| own_only(member).is_none());
+    let is_operator = visitor.member().is_some_and(|member| required_owner(member).is_none());
     !study.is_over
-        && (is_for || visitor.owns(&study.submitter))
-        && visitor.admits("/studies/{study}/close")
+        && (is_operator || visitor.owns(&study.submitter))
+        && visitor.may_open("/studies/{study}/close")
 }
 
 /// Renders the confirmation page.
 ///
 /// # Errors
 /// If the study is unknown, has ended or belongs to another user.
-pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, Problem> {
-    let (_, token) = visitor.person()?;
+pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, ErrorPage> {
+    let (_, token) = visitor.require_member()?;
     let study = studies::status(&visitor.view(), &hash).await?;
     if !may_close(&visitor, &study) {
-        let text = format!("It belongs to {}. Status: {}.", study.submitter, study.in_short());
-        return Err(Problem::new(StatusCode::CONFLICT, "This study cannot be closed", &text));
+        let text = format!("It belongs to {}. Status: {}.", study.submitter, study.summary());
+        return Err(ErrorPage::new(StatusCode::CONFLICT, "This study cannot be closed", &text));
     }
     let address = format!("/studies/{}", study.hash);
     let main = html! {
@@ -43,7 +43,7 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
 ///
 /// # Errors
 /// As [`page`].
-pub async fn close(visitor: Visitor, Path(hash): Path<String>) -> Result<Redirect, Problem> {
+pub async fn close(visitor: Visitor, Path(hash): Path<String>) -> Result<Redirect, ErrorPage> {
     let actor = visitor.actor()?;
     let (study, _) = studies::close(&visitor.portal.store, &hash, actor.name(), &actor).await?;
     Ok(Redirect::to(&format!("/studies/{}", study.hash)))

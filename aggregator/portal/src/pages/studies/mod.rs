@@ -8,18 +8,18 @@ use maud::html;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_render::{Table, Text};
 
-use crate::request::page_content::{PageContent, Problem};
+use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// The page, with the visitor's own studies first.
 ///
 /// # Errors
 /// From the store.
-pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     let all = studies::all(&visitor.view()).await?.into_iter();
     let (own, others): (Vec<_>, Vec<_>) = all.partition(|study| visitor.owns(&study.submitter));
     let main = html! {
-        @if visitor.admits("/studies/new") {
+        @if visitor.may_open("/studies/new") {
             form action="/studies/new" { button type="submit" { "Ask for access to a dataset" } }
             section {
                 h2 { "Yours" }
@@ -40,10 +40,10 @@ fn list(caption: &str, studies: &[StudyStatus]) -> Table {
         [
             Text::link(&status.study.title, address),
             Text::from(&status.study.dataset),
-            Text::from(status.in_short()),
+            Text::from(status.summary()),
             Text::from(&status.submitter),
         ]
     };
     let headings = ["study", "dataset", "stands", "asked by"];
-    Table::of_words(caption, headings).rows(studies.iter().map(row))
+    Table::new_text(caption, headings).rows(studies.iter().map(row))
 }

@@ -6,25 +6,25 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_control_plane::error::{OperationError, invalid};
-use tributary_control_plane::studies::Requested;
+use tributary_control_plane::studies::SubmittedStudy;
 use tributary_control_plane::studies::proposal::{Proposal, excluded_everywhere, propose};
 use tributary_control_plane::view::View;
 use tributary_control_plane::{catalogue, submission, unix_now};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Asked, Study};
+use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_render::forms::{self, Field};
-use tributary_render::{boxes, one_of};
+use tributary_render::{choice_groups, radio_buttons};
 use tributary_settings::Mistake;
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 
-use crate::content::draft::Draft;
-use crate::pages::fields::{checked, hint, marked};
+use crate::content::study_form::StudyForm;
+use crate::pages::fields::{field_with_error, hint, mark_invalid};
 use crate::pages::projects;
-use crate::request::page_content::{PageContent, Problem};
+use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::visitor::Visitor;
 
 /// The path of the form and of its action.
-const HERE: &str = "/studies/new";
+const FORM_PATH: &str = "/studies/new";
 
 /// The kinds of research, with their labels.
 const RESEARCH: [(&str, &str); 5] = [
@@ -37,7 +37,7 @@ const RESEARCH: [(&str, &str); 5] = [
 
 /// The query parameters that prefill the form.
 #[derive(Debug, Default, Deserialize)]
-pub struct About {
+pub struct FormParams {
     /// The dataset.
     #[serde(default)]
     dataset: String,
@@ -47,16 +47,24 @@ pub struct About {
 ///
 /// # Errors
 /// From the store.
-pub async fn page(visitor: Visitor, Query(about): Query<About>) -> Result<PageContent, Problem> {
-    let (_, token) = visitor.person()?;
+pub async fn page(
+    visitor: Visitor,
+    Query(about): Query<FormParams>,
+) -> Result<PageContent, ErrorPage> {
+    let (_, token) = visitor.require_member()?;
     let view = visitor.view();
     let Proposal { research, until } =
-        propose(&catalogue::of_dataset(&view, &about.dataset).await?);
+        propose(&catalogue::dataset_entries(&view, &about.dataset).await?);
     let research = research.unwrap_or_default();
     let (research, disease) = research.split_once(':').unwrap_or((&research, ""));
     let (research, disease) = (research.to_owned(), disease.to_owned());
-    sheet(&view, &Draft { research, disease, until, ..Draft::about(about.dataset) }, &[], token)
-        .await
+    render_page(
+        &view,
+        &StudyForm { research, disease, until, ..StudyForm::for_dataset(about.dataset) },
+        &[],
+        token,
+    )
+    .await
 }
 
 /// Submits the study, or shows the form again with all errors.
@@ -65,34 +73,35 @@ pub async fn page(visitor: Visitor, Query(about): Query<About>) -> Result<PageCo
 /// If the user's study quota is reached, or from the store.
 pub async fn send(
     visitor: Visitor,
-    Form(typed): Form<Vec<(String, String)>>,
-) -> Result<PageContent, Problem> {
-    let (member, token) = visitor.person()?;
-    let (draft, who) = (Draft::of(typed), member.to_string());
-    let (view, asked) = (visitor.view(), Asked { by: who.clone(), on: utc_day(unix_now()) });
-    let file = match draft.file(asked.clone()) {
+    Form(input): Form<Vec<(String, String)>>,
+) -> Result<PageContent, ErrorPage> {
+    let (member, token) = visitor.require_member()?;
+    let (draft, who) = (StudyForm::from_fields(input), member.to_string());
+    let (view, asked) =
+        (visitor.view(), StudyRequester { by: who.clone(), on: format_utc_date(unix_now()) });
+    let file = match draft.to_toml(asked.clone()) {
         Ok(file) => file,
-        Err(mistakes) => return sheet(&view, &draft, &mistakes, token).await,
+        Err(mistakes) => return render_page(&view, &draft, &mistakes, token).await,
     };
     let actor = visitor.actor()?;
     let requested = async {
-        let file = projects::study_in(&view, &draft.project, &file, asked).await?;
+        let file = projects::add_project_to_study(&view, &draft.project, &file, asked).await?;
         check_terms(&view, &file, &who).await?;
         submission::request_study(&visitor.portal.store, &file, &who, &actor).await
     };
     match requested.await {
         Ok(done) => {
             visitor.portal.submitted.notify_one();
-            Ok(sent(&done))
+            Ok(confirmation_page(&done))
         }
         // These errors concern agencies and their datasets, which only the store can check.
         Err(OperationError::InvalidField { field, problem, .. }) => {
             let mistake = Mistake { field: field.to_owned(), problem };
-            sheet(&view, &draft, &[mistake], token).await
+            render_page(&view, &draft, &[mistake], token).await
         }
         Err(OperationError::Invalid(problem)) => {
             let mistake = Mistake { field: "agencies".to_owned(), problem };
-            sheet(&view, &draft, &[mistake], token).await
+            render_page(&view, &draft, &[mistake], token).await
         }
         Err(error) => Err(error.into()),
     }
@@ -100,15 +109,17 @@ pub async fn send(
 
 /// A study that every agency's terms exclude stays in the form, where it can be corrected.
 async fn check_terms(view: &View, file: &str, by: &str) -> Result<(), OperationError> {
-    let asked = Asked { by: by.to_owned(), on: utc_day(unix_now()) };
+    let asked = StudyRequester { by: by.to_owned(), on: format_utc_date(unix_now()) };
     let study = Study::from_toml(file, asked).map_err(invalid)?;
-    let entries = catalogue::of_dataset(view, &study.dataset).await?;
+    let entries = catalogue::dataset_entries(view, &study.dataset).await?;
     let Some(terms) = excluded_everywhere(&study, &entries) else { return Ok(()) };
     let problem = format!("the terms of every agency exclude this study: {terms}");
     Err(OperationError::InvalidField { field: "research", problem, option: None })
 }
 
-fn sent(Requested { hash, notes }: &Requested) -> PageContent {
+fn confirmation_page(
+    SubmittedStudy { hash, submission_notes: notes }: &SubmittedStudy,
+) -> PageContent {
     let main = html! {
         p { "A data steward at each agency decides about it, once for all jobs that name it." }
         ul {
@@ -119,12 +130,12 @@ fn sent(Requested { hash, notes }: &Requested) -> PageContent {
     PageContent::new("The study has been sent", main)
 }
 
-async fn sheet(
+async fn render_page(
     view: &View,
-    draft: &Draft,
+    draft: &StudyForm,
     mistakes: &[Mistake],
     token: &str,
-) -> Result<PageContent, Problem> {
+) -> Result<PageContent, ErrorPage> {
     let problem = mistakes.iter().find(|mistake| mistake.field == "project");
     let problem = problem.map(|mistake| mistake.problem.as_str());
     let project = projects::field(view, &draft.project, problem).await?;
@@ -139,19 +150,21 @@ async fn sheet(
                 }
             }
         }
-        (forms::post(HERE, token, &html! { (fields(draft, mistakes)) (project) }, "Send to the agencies"))
+        (forms::post(FORM_PATH, token, &html! { (fields(draft, mistakes)) (project) }, "Send to the agencies"))
     };
     let status = if mistakes.is_empty() { StatusCode::OK } else { StatusCode::BAD_REQUEST };
     Ok(PageContent { status, ..PageContent::new("Ask for access to a dataset", main) })
 }
 
-fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {
+fn fields(draft: &StudyForm, mistakes: &[Mistake]) -> Markup {
     let problem = |name: &str| {
         let own = mistakes.iter().find(|mistake| mistake.field == name);
         own.map(|mistake| mistake.problem.as_str())
     };
     let line = |name, label, hint, value| {
-        checked(Field { name, label, hint, value }, problem(name), |field| field.line())
+        field_with_error(Field { name, label, hint, value }, problem(name), |field| {
+            field.text_input()
+        })
     };
     let purpose = Field {
         name: "purpose",
@@ -161,7 +174,7 @@ fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {
     };
     html! {
         (line("title", "Title", "What the study is called, in a few words.", &draft.title))
-        (checked(purpose, problem("purpose"), |field| field.lines(5)))
+        (field_with_error(purpose, problem("purpose"), |field| field.text_area(5)))
         (line("dataset", "Dataset", "Its name in the catalogue without the agency, as in flights.", &draft.dataset))
         (line(
             "columns",
@@ -200,26 +213,26 @@ fn fields(draft: &Draft, mistakes: &[Mistake]) -> Markup {
     }
 }
 
-fn research(typed: &str, problem: Option<&str>) -> Markup {
-    let choices = RESEARCH.map(|(value, words)| (value, words, value == typed));
-    let said = hint(problem, "Some datasets may be used for only one kind of research.");
-    marked(problem, &one_of("research", "Kind of research", &said, &choices))
+fn research(input: &str, problem: Option<&str>) -> Markup {
+    let choices = RESEARCH.map(|(value, words)| (value, words, value == input));
+    let full_hint = hint(problem, "Some datasets may be used for only one kind of research.");
+    mark_invalid(problem, &radio_buttons("research", "Kind of research", &full_hint, &choices))
 }
 
-fn commercial(typed: &str) -> Markup {
+fn commercial(input: &str) -> Markup {
     let choices = [("no", "No"), ("yes", "Yes")];
-    let choices = choices.map(|(value, words)| (value, words, value == typed));
-    one_of("commercial", "Will the results be used commercially?", "", &choices)
+    let choices = choices.map(|(value, words)| (value, words, value == input));
+    radio_buttons("commercial", "Will the results be used commercially?", "", &choices)
 }
 
-fn operations(typed: &[String], problem: Option<&str>) -> Markup {
-    let is_ticked = |name: &str| typed.iter().any(|one| one == name);
+fn operations(input: &[String], problem: Option<&str>) -> Markup {
+    let is_ticked = |name: &str| input.iter().any(|one| one == name);
     let choices = Operation::ALL.map(|kind| (kind.name(), kind.name(), is_ticked(kind.name())));
     let about = "An SQL query needs query. A model needs training, usually statistics for its columns, and evaluation if it is \
      measured during training. Comparing groups of people needs fairness, and tracing a gap to agencies needs \
      direction and attribution. Jobs that compute anything else are refused.";
-    marked(
+    mark_invalid(
         problem,
-        &boxes("operations", "What its jobs may compute", &hint(problem, about), &choices),
+        &checkboxes("operations", "What its jobs may compute", &hint(problem, about), &choices),
     )
 }

@@ -4,7 +4,7 @@ use axum::extract::Path;
 use maud::html;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::StoredJob;
-use tributary_control_plane::jobs::arrange::QueuePositions;
+use tributary_control_plane::jobs::queue::QueuePositions;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::studies;
 use tributary_control_plane::view::View;
@@ -13,26 +13,26 @@ use tributary_render::{Table, Text};
 
 use super::close::may_close;
 use crate::pages::training;
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::turns::in_turn;
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
 
 /// Renders the study's page.
 ///
 /// # Errors
 /// If the study is unknown, or from the store.
-pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageContent, ErrorPage> {
     let view = visitor.view();
-    let looked = in_turn(async move {
+    let loaded = run_throttled(async move {
         let study = studies::status(&view, &hash).await?;
         let jobs = jobs(&view, &study.hash).await?;
         Ok::<_, OperationError>((study, jobs))
     });
-    let (study, jobs) = looked.await??;
+    let (study, jobs) = loaded.await??;
     let asks = !study.is_over
         && !study.approved().is_empty()
         && visitor.owns(&study.submitter)
-        && visitor.admits("/ask");
+        && visitor.may_open("/ask");
     let main = html! {
         @for section in study.sections() { (section) }
         section {
@@ -58,20 +58,20 @@ pub async fn page(visitor: Visitor, Path(hash): Path<String>) -> Result<PageCont
 
 /// The jobs that name a study, the newest first, and whether each is a query.
 async fn jobs(view: &View, hash: &str) -> Result<Vec<(JobStatus, bool)>, OperationError> {
-    let (jobs, positions) = (view.jobs_with(hash).await?, QueuePositions::now(view).await?);
-    let of = |job: &StoredJob| {
+    let (jobs, positions) = (view.jobs_containing(hash).await?, QueuePositions::load(view).await?);
+    let to_entry = |job: &StoredJob| {
         let spec = job.spec().ok().filter(|spec| spec.study.as_deref() == Some(hash))?;
         Some((positions.status(job), spec.query.is_some()))
     };
-    Ok(jobs.iter().rev().filter_map(of).collect())
+    Ok(jobs.iter().rev().filter_map(to_entry).collect())
 }
 
 fn list(jobs: &[(JobStatus, bool)]) -> Table {
     let row = |(status, asks): &(JobStatus, bool)| {
         let section = if *asks { "answers" } else { "jobs" };
         let address = format!("/{section}/{}", status.id);
-        [Text::link(&status.id, address), Text::from(status.stands())]
+        [Text::link(&status.id, address), Text::from(status.describe_state())]
     };
-    let table = Table::of_words("Jobs of the study, the newest first", ["job", "stands"]);
+    let table = Table::new_text("Jobs of the study, the newest first", ["job", "stands"]);
     table.rows(jobs.iter().map(row))
 }

@@ -10,10 +10,10 @@ use tributary_render::forms::Field;
 
 use super::{FILE, FORM, problem_of, review, scope_fields};
 use crate::content::training::{self, JobText, own_studies};
-use crate::pages::fields::{hint, marked};
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::trouble::{Trouble, Wrong};
-use crate::request::turns::in_turn;
+use crate::pages::fields::{hint, mark_invalid};
+use crate::request::error::{FieldError, PortalError};
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::upload::{self, Upload, decode_job_file};
 use crate::request::visitor::Visitor;
 
@@ -21,7 +21,7 @@ use crate::request::visitor::Visitor;
 ///
 /// # Errors
 /// From the store.
-pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
+pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     show(&visitor, &JobText::default(), Ok(Markup::default())).await
 }
 
@@ -32,13 +32,13 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, Problem> {
 pub async fn check(
     visitor: Visitor,
     Extension(form): Extension<Upload>,
-) -> Result<PageContent, Problem> {
-    let checked = in_turn(async move {
+) -> Result<PageContent, ErrorPage> {
+    let checked = run_throttled(async move {
         let (job, readable) = read(&form);
         let outcome = async {
             readable?;
             let checked = training::review(&visitor, &job).await?;
-            Ok(review::section(&job, &checked, &[], visitor.person()?.1))
+            Ok(review::section(&job, &checked, &[], visitor.require_member()?.1))
         };
         show(&visitor, &job, outcome.await).await
     });
@@ -52,8 +52,8 @@ pub async fn check(
 pub async fn submit(
     visitor: Visitor,
     Extension(form): Extension<Upload>,
-) -> Result<Response, Problem> {
-    let submitted = in_turn(async move {
+) -> Result<Response, ErrorPage> {
+    let submitted = run_throttled(async move {
         let (job, readable) = read(&form);
         let queued = async {
             readable?;
@@ -68,11 +68,11 @@ pub async fn submit(
 }
 
 /// The job of a form, and whether its text could be read. The field `file` has an upload, and `job` typed text.
-fn read(form: &Upload) -> (JobText, Result<(), Wrong>) {
+fn read(form: &Upload) -> (JobText, Result<(), FieldError>) {
     let field = if form.bytes("job").is_empty() { "file" } else { "job" };
     let (toml, readable) = match decode_job_file(form.bytes(field)) {
         Ok(toml) => (toml, Ok(())),
-        Err(problem) => (form.text("job"), Err(Wrong::new(field, problem))),
+        Err(problem) => (form.text("job"), Err(FieldError::new(field, problem))),
     };
     (JobText { toml, project: form.text("project"), study: form.text("study") }, readable)
 }
@@ -80,14 +80,14 @@ fn read(form: &Upload) -> (JobText, Result<(), Wrong>) {
 async fn show(
     visitor: &Visitor,
     job: &JobText,
-    outcome: Result<Markup, Trouble>,
-) -> Result<PageContent, Problem> {
+    outcome: Result<Markup, PortalError>,
+) -> Result<PageContent, ErrorPage> {
     let (outcome, wrong) = match outcome {
         Ok(review) => (review, None),
-        Err(Trouble::Wrong(wrong)) => (review::mistake(&wrong), Some(wrong)),
-        Err(Trouble::Other(problem)) => return Err(problem),
+        Err(PortalError::Field(wrong)) => (review::mistake(&wrong), Some(wrong)),
+        Err(PortalError::Other(problem)) => return Err(problem),
     };
-    let (wrong, token) = (wrong.as_ref(), visitor.person()?.1);
+    let (wrong, token) = (wrong.as_ref(), visitor.require_member()?.1);
     let action = format!("{FILE}#{}", review::ANCHOR);
     let text = Field {
         name: "job",
@@ -98,7 +98,7 @@ async fn show(
     let (studies, no_study) = (own_studies(visitor).await?, "The one that the file names, if any");
     let scope =
         scope_fields(visitor, (&job.project, &job.study), &studies, no_study, wrong).await?;
-    let editor = html! { (marked(problem_of(wrong, "job"), &text.lines(18))) (scope) };
+    let editor = html! { (mark_invalid(problem_of(wrong, "job"), &text.text_area(18))) (scope) };
     let main = html! {
         p { "You see the cost before anything is submitted. Without a file, " a href=(FORM) { "use the form" } "." }
         (upload::form(&action, token, &file_field(problem_of(wrong, "file")), "Upload"))
@@ -121,5 +121,5 @@ fn file_field(problem: Option<&str>) -> Markup {
             p.note id="file-hint" { (hint(problem, &about)) }
         }
     };
-    marked(problem, &field)
+    mark_invalid(problem, &field)
 }

@@ -13,16 +13,16 @@ use tributary_control_plane::studies::StudyStatus;
 use tributary_job::Operation;
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::MAX_DESCRIPTION_CHARS;
-use tributary_render::boxes;
+use tributary_render::choice_groups;
 use tributary_render::forms::Field;
 
 use super::{FILE, FORM, problem_of, review, scope_fields};
 use crate::content::training::choices::{Choices, usable_columns};
 use crate::content::training::{self, own_studies};
-use crate::pages::fields::{checked, hint, marked};
-use crate::request::page_content::{PageContent, Problem};
-use crate::request::trouble::{Trouble, Wrong};
-use crate::request::turns::in_turn;
+use crate::pages::fields::{field_with_error, hint, mark_invalid};
+use crate::request::error::{FieldError, PortalError};
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::throttle::run_throttled;
 use crate::request::upload::{self, Upload};
 use crate::request::visitor::Visitor;
 
@@ -41,8 +41,8 @@ const FURTHER_FIELDS: [&str; 6] = ["family", "kind", "positive", "duration", "ex
 pub async fn page(
     visitor: Visitor,
     Query(fields): Query<Vec<(String, String)>>,
-) -> Result<PageContent, Problem> {
-    in_turn(async move { show(&visitor, Choices(fields)).await }).await?
+) -> Result<PageContent, ErrorPage> {
+    run_throttled(async move { show(&visitor, Choices(fields)).await }).await?
 }
 
 /// The same for a form with many columns. It changes nothing.
@@ -52,11 +52,11 @@ pub async fn page(
 pub async fn posted(
     visitor: Visitor,
     Extension(form): Extension<Upload>,
-) -> Result<PageContent, Problem> {
+) -> Result<PageContent, ErrorPage> {
     page(visitor, Query(form.pairs())).await
 }
 
-async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Problem> {
+async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, ErrorPage> {
     let entries = catalogue::all(&visitor.view()).await?;
     let dataset = choices.value("dataset").to_owned();
     let columns = usable_columns(&entries, &dataset);
@@ -65,16 +65,16 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Pr
     }
     let mut studies = own_studies(visitor).await?;
     studies.retain(|status| status.study.dataset.eq_ignore_ascii_case(&dataset));
-    let token = visitor.person()?.1;
+    let token = visitor.require_member()?.1;
     let (mut wrong, mut outcome) = (None, Markup::default());
     if choices.is_sent() {
         match draft_and_review(visitor, &choices, &entries).await {
             Ok(review) => outcome = review,
-            Err(Trouble::Wrong(mistake)) => {
+            Err(PortalError::Field(mistake)) => {
                 outcome = review::mistake(&mistake);
                 wrong = Some(mistake);
             }
-            Err(Trouble::Other(problem)) => return Err(problem),
+            Err(PortalError::Other(problem)) => return Err(problem),
         }
     } else {
         preselect(&mut choices, &columns, &studies);
@@ -82,7 +82,8 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Pr
     let scope = (choices.value("project"), choices.value("study"));
     let scope = scope_fields(visitor, scope, &studies, "None", wrong.as_ref()).await?;
     let form = Form { choices: &choices, columns: &columns, wrong: wrong.as_ref() };
-    let cards = drafting::of_dataset(&entries, &dataset).filter_map(|entry| entry.card.as_ref());
+    let cards =
+        drafting::dataset_entries(&entries, &dataset).filter_map(|entry| entry.card.as_ref());
     let needs_person = cards.into_iter().any(|card| card.facts.unit == "person");
     let fields = html! {
         input type="hidden" name="dataset" value=(dataset);
@@ -111,10 +112,10 @@ async fn draft_and_review(
     visitor: &Visitor,
     choices: &Choices,
     entries: &[Entry],
-) -> Result<Markup, Trouble> {
+) -> Result<Markup, PortalError> {
     let drafted = choices.draft(visitor, entries).await?;
     let checked = training::review(visitor, &drafted.job).await?;
-    let token = visitor.person()?.1;
+    let token = visitor.require_member()?.1;
     Ok(html! {
         (review::section(&drafted.job, &checked, &drafted.notes, token))
         (review::job_file(&drafted.job, token))
@@ -171,7 +172,7 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
             p { "No agency has published a card for a dataset yet, so there are no columns to choose from." }
         } @else {
             form action=(FORM) {
-                (checked(field, problem, |field| field.choice(&options)))
+                (field_with_error(field, problem, |field| field.select(&options)))
                 @for name in ["project", "study"] {
                     @if !choices.value(name).is_empty() { input type="hidden" name=(name) value=(choices.value(name)); }
                 }
@@ -189,7 +190,7 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
 struct Form<'a> {
     choices: &'a Choices,
     columns: &'a [(&'a str, &'a ColumnCard)],
-    wrong: Option<&'a Wrong>,
+    wrong: Option<&'a FieldError>,
 }
 
 impl Form<'_> {
@@ -201,7 +202,7 @@ impl Form<'_> {
         input: impl Fn(&Field<'_>) -> Markup,
     ) -> Markup {
         let field = Field { name, label, hint, value: self.choices.value(name) };
-        checked(field, problem_of(self.wrong, name), input)
+        field_with_error(field, problem_of(self.wrong, name), input)
     }
 
     /// A list of the columns that pass `filter`, after an empty choice with the label `none`.
@@ -241,16 +242,16 @@ impl Form<'_> {
         let epsilon = "How much of each agency's privacy budget the job takes: more gives a better model. Leave it \
                        empty for the most that the published limits and the study allow, up to 2.";
         html! {
-            (self.field("target", "Target", "The column that the model predicts.", |field| field.choice(&targets)))
-            (marked(problem, &boxes("columns", "Columns that the model reads", &about, &features)))
-            (self.field("epsilon", "Epsilon", epsilon, |field| field.line()))
+            (self.field("target", "Target", "The column that the model predicts.", |field| field.select(&targets)))
+            (mark_invalid(problem, &checkboxes("columns", "Columns that the model reads", &about, &features)))
+            (self.field("epsilon", "Epsilon", epsilon, |field| field.text_input()))
             (self.field(
                 "purpose",
                 "Purpose",
                 "What the model is for, in one sentence that data stewards read. Optional.",
-                |field| field.short_line(MAX_DESCRIPTION_CHARS)
+                |field| field.limited_text_input(MAX_DESCRIPTION_CHARS)
             ))
-            (boxes("curve", "Learning curve", "An eighth of the records is held out for this. Epsilon stays the same.", &curve))
+            (checkboxes("curve", "Learning curve", "An eighth of the records is held out for this. Epsilon stays the same.", &curve))
         }
     }
 
@@ -281,12 +282,12 @@ impl Form<'_> {
             details open[is_open] {
                 summary { "Further settings" }
                 p.note { "Messages name these settings by their command-line options, which are given in brackets." }
-                (self.field("family", "Model", "The model family (--family).", |field| field.choice(&families)))
-                (self.field("kind", "Kind of target", "What the target holds (--kind).", |field| field.choice(&kinds)))
-                (self.field("positive", "Positive value", positive, |field| field.line()))
-                (self.field("duration", "Duration", duration, |field| field.choice(&numbers)))
-                (self.field("exposure", "Exposure", exposure, |field| field.choice(&numbers)))
-                (self.field("person", "Column with the person identifier", person, |field| field.line()))
+                (self.field("family", "Model", "The model family (--family).", |field| field.select(&families)))
+                (self.field("kind", "Kind of target", "What the target holds (--kind).", |field| field.select(&kinds)))
+                (self.field("positive", "Positive value", positive, |field| field.text_input()))
+                (self.field("duration", "Duration", duration, |field| field.select(&numbers)))
+                (self.field("exposure", "Exposure", exposure, |field| field.select(&numbers)))
+                (self.field("person", "Column with the person identifier", person, |field| field.text_input()))
             }
         }
     }

@@ -8,12 +8,12 @@ mod review;
 
 use maud::{Markup, html};
 use tributary_control_plane::studies::StudyStatus;
-use tributary_render::one_of;
+use tributary_render::radio_buttons;
 
-use super::fields::{hint, marked};
+use super::fields::{hint, mark_invalid};
 use super::projects;
-use crate::request::page_content::Problem;
-use crate::request::trouble::Wrong;
+use crate::request::error::FieldError;
+use crate::request::page_content::ErrorPage;
 use crate::request::visitor::Visitor;
 
 /// The guided form.
@@ -26,7 +26,7 @@ pub const SUBMIT: &str = "/train/submit";
 /// A button that opens the training form with these fields set; empty for a visitor who may not submit jobs.
 pub fn button(visitor: &Visitor, fields: &[(&str, &str)], words: &str) -> Markup {
     html! {
-        @if visitor.admits(FORM) {
+        @if visitor.may_open(FORM) {
             form action=(FORM) {
                 @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
                 button type="submit" { (words) }
@@ -36,7 +36,7 @@ pub fn button(visitor: &Visitor, fields: &[(&str, &str)], words: &str) -> Markup
 }
 
 /// The problem with one field, if that field is the wrong one.
-fn problem_of<'a>(wrong: Option<&'a Wrong>, field: &str) -> Option<&'a str> {
+fn problem_of<'a>(wrong: Option<&'a FieldError>, field: &str) -> Option<&'a str> {
     wrong.filter(|wrong| wrong.field == field).map(|wrong| wrong.problem.as_str())
 }
 
@@ -46,13 +46,12 @@ async fn scope_fields(
     (project, study): (&str, &str),
     studies: &[StudyStatus],
     no_study: &str,
-    wrong: Option<&Wrong>,
-) -> Result<Markup, Problem> {
+    wrong: Option<&FieldError>,
+) -> Result<Markup, ErrorPage> {
     let project = projects::field(&visitor.view(), project, problem_of(wrong, "project")).await?;
     let mut choices = vec![("", no_study.to_owned())];
     choices.extend(studies.iter().map(|status| {
-        let (title, epsilon, state) =
-            (&status.study.title, status.study.epsilon, status.in_short());
+        let (title, epsilon, state) = (&status.study.title, status.study.epsilon, status.summary());
         (status.hash.as_str(), format!("{title}, up to epsilon {epsilon}: {state}"))
     }));
     if !choices.iter().any(|(hash, _)| *hash == study) {
@@ -65,6 +64,6 @@ async fn scope_fields(
         hint(problem, "Under an approved study, data stewards do not have to approve each job.");
     Ok(html! {
         (project)
-        @if choices.len() > 1 { (marked(problem, &one_of("study", "Study", &about, &choices))) }
+        @if choices.len() > 1 { (mark_invalid(problem, &radio_buttons("study", "Study", &about, &choices))) }
     })
 }

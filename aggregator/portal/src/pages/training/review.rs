@@ -1,15 +1,15 @@
 //! The review of a job before it is submitted: what it costs, why it would be refused, and the button that submits it.
 
 use maud::{Markup, html};
-use tributary_control_plane::project_file::NONE;
-use tributary_control_plane::query::agencies_in_words;
-use tributary_control_plane::text::some_of;
+use tributary_control_plane::project_file::NO_PROJECT;
+use tributary_control_plane::query::format_agency_count;
+use tributary_control_plane::text::join_truncated;
 use tributary_job::spec::FeatureSpec;
 use tributary_render::facts;
 
 use super::{FILE, SUBMIT};
 use crate::content::training::{JobText, Review};
-use crate::request::trouble::Wrong;
+use crate::request::error::FieldError;
 use crate::request::upload;
 
 /// The identifier of the review, to which forms scroll.
@@ -19,7 +19,7 @@ pub const ANCHOR: &str = "review";
 const MAX_NAMES: usize = 30;
 
 /// Takes the place of the review if a field is wrong.
-pub fn mistake(wrong: &Wrong) -> Markup {
+pub fn mistake(wrong: &FieldError) -> Markup {
     html! {
         section.attention id=(ANCHOR) {
             h2 { "Nothing was submitted" }
@@ -36,10 +36,10 @@ pub fn section(job: &JobText, review: &Review, draft_notes: &[String], token: &s
     // The job is submitted in the project and under the study that are shown, whatever changes meanwhile.
     let shown = JobText {
         toml: job.toml.clone(),
-        project: spec.project.as_deref().unwrap_or(NONE).to_owned(),
+        project: spec.project.as_deref().unwrap_or(NO_PROJECT).to_owned(),
         study: spec.study.clone().unwrap_or_default(),
     };
-    let button = format!("Submit to {}", agencies_in_words(spec.agencies.len()));
+    let button = format!("Submit to {}", format_agency_count(spec.agencies.len()));
     let notes = draft_notes.iter().chain(&preview.default_notes).chain(&preview.notes);
     html! {
         div id=(ANCHOR) {
@@ -87,7 +87,7 @@ fn hidden(job: &JobText) -> Markup {
 }
 
 fn cost(review: &Review) -> String {
-    let promise = review.preview.spec.privacy.mode.promise();
+    let promise = review.preview.spec.privacy.mode.guarantee();
     match review.preview.plan.epsilon() {
         Ok(Some(cost)) => format!(
             "At most epsilon {:.3} at delta {:e} of each agency's budget. The job {promise}.",
@@ -107,14 +107,14 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
         FeatureSpec::Block { prefix, count, .. } => format!("{count} columns {prefix}*"),
     });
     let study =
-        study.as_ref().map(|status| format!("{}: {}", status.study.title, status.in_short()));
+        study.as_ref().map(|status| format!("{}: {}", status.study.title, status.summary()));
     let project = spec.project.as_ref().map(|name| format!("{name}, whose members see the job"));
     facts(&[
         ("purpose", spec.description.clone()),
         ("dataset", spec.dataset.clone()),
         ("target", spec.data.label.column.clone()),
-        ("columns", some_of(columns, MAX_NAMES).unwrap_or_default()),
-        ("agencies", some_of(&spec.agencies, MAX_NAMES).unwrap_or_default()),
+        ("columns", join_truncated(columns, MAX_NAMES).unwrap_or_default()),
+        ("agencies", join_truncated(&spec.agencies, MAX_NAMES).unwrap_or_default()),
         ("secure rounds", preview.plan.rounds.to_string()),
         (
             "study",

@@ -12,7 +12,7 @@ pub(in crate::hub) struct SuspectedDeadlock {
     /// The job that would be ended.
     younger: String,
     /// Each blocked job, with the number of the command that repeats its offer.
-    asked: Vec<(String, u64)>,
+    reoffered: Vec<(String, u64)>,
     since: Instant,
 }
 
@@ -20,8 +20,8 @@ impl Hub {
     /// Offers jobs that wait for each other again, and ends the younger one if the nodes answer as before.
     pub(in crate::hub) async fn break_deadlock(&mut self) -> anyhow::Result<()> {
         // Check this before reading the claims, so that they are no older than the new offers.
-        let was_offered_again = self.suspected.as_ref().is_some_and(|suspected| {
-            suspected.asked.iter().all(|(id, command)| {
+        let was_offered_again = self.suspected_deadlock.as_ref().is_some_and(|suspected| {
+            suspected.reoffered.iter().all(|(id, command)| {
                 self.jobs.iter().all(|job| job.id != *id || job.view().handled >= *command)
             })
         });
@@ -33,19 +33,19 @@ impl Hub {
             claims.into_iter().map(|(id, claim)| (id, Claim::clone(&claim))).unzip();
         let Some(deadlock) = find_deadlock(&claims) else { return Ok(()) };
         let (younger, older) = (&ids[deadlock.younger], &ids[deadlock.older]);
-        let patience = Duration::from_millis(self.timeouts.step);
-        let is_suspected = self.suspected.as_ref().is_some_and(|suspected| {
-            suspected.younger == *younger && suspected.since.elapsed() <= patience
+        let timeout = Duration::from_millis(self.timeouts.step);
+        let is_suspected = self.suspected_deadlock.as_ref().is_some_and(|suspected| {
+            suspected.younger == *younger && suspected.since.elapsed() <= timeout
         });
         if !is_suspected {
             let is_blocked = |id: &String| deadlock.blocked.iter().any(|index| ids[*index] == *id);
-            self.ask_busy(|job| is_blocked(&job.id));
-            let asked = self.jobs.iter().filter(|job| is_blocked(&job.id));
-            let asked = asked.map(|job| (job.id.clone(), job.told)).collect();
+            self.retry_busy_agencies(|job| is_blocked(&job.id));
+            let reoffered = self.jobs.iter().filter(|job| is_blocked(&job.id));
+            let reoffered = reoffered.map(|job| (job.id.clone(), job.commands_sent)).collect();
             let (younger, since) = (younger.clone(), Instant::now());
-            self.suspected = Some(SuspectedDeadlock { younger, asked, since });
+            self.suspected_deadlock = Some(SuspectedDeadlock { younger, reoffered, since });
         } else if was_offered_again {
-            self.suspected = None;
+            self.suspected_deadlock = None;
             // The other job may belong to a project that this one's submitter does not see, and the job log is signed.
             let reason = format!(
                 "it gives way to an older job: each held a reservation that the other needs, and the node of {} cannot \
@@ -53,9 +53,9 @@ impl Hub {
                 deadlock.agency
             );
             tracing::warn!(job = %younger, %older, "the two jobs wait for each other");
-            self.writer_of(younger).fail(younger, reason).await?;
+            self.job_writer(younger).fail(younger, reason).await?;
             if let Some(job) = self.jobs.iter_mut().find(|job| job.id == *younger) {
-                job.tell(Command::Tick { is_open: false });
+                job.send(Command::Tick { is_open: false });
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, Id, JoinError};
 use tributary_coordinator::precedence::{self, Claim};
 use tributary_job::JobSpec;
-use tributary_store::Queued;
+use tributary_store::QueuedJob;
 
 pub(super) use self::deadlock::SuspectedDeadlock;
 pub(super) use self::set_aside::{SetAside, is_store_unavailable};
@@ -18,7 +18,7 @@ use crate::runner;
 use crate::runner::messages::{Command, Context, Exit, Link, Opening, Report, View};
 
 /// A job that has a task.
-pub(super) struct Begun {
+pub(super) struct RunningJob {
     pub(super) id: String,
     pub(super) spec: JobSpec,
     /// Estimated memory in bytes, if admission needed an estimate.
@@ -29,28 +29,28 @@ pub(super) struct Begun {
     task: AbortHandle,
     /// Number of commands sent, counting startup as one. The next two fields number the latest scheduling command and
     /// tick.
-    told: u64,
-    told_turn: u64,
-    told_tick: u64,
+    commands_sent: u64,
+    last_turn_command: u64,
+    last_tick_command: u64,
 }
 
-impl Begun {
+impl RunningJob {
     pub(super) fn view(&self) -> View {
         self.view.borrow().clone()
     }
 
-    pub(super) fn has(&self, agency: &str) -> bool {
+    pub(super) fn has_agency(&self, agency: &str) -> bool {
         self.spec.agencies.iter().any(|named| named == agency)
     }
 
-    fn shares_with(&self, other: &Self) -> bool {
-        other.spec.agencies.iter().any(|agency| self.has(agency))
+    fn shares_agency_with(&self, other: &Self) -> bool {
+        other.spec.agencies.iter().any(|agency| self.has_agency(agency))
     }
 
-    pub(super) fn tell(&mut self, command: Command) {
-        self.told += 1;
-        if command.is_about_turn() {
-            self.told_turn = self.told;
+    pub(super) fn send(&mut self, command: Command) {
+        self.commands_sent += 1;
+        if command.affects_turn() {
+            self.last_turn_command = self.commands_sent;
         }
         // If the task has ended, its exit is handled shortly.
         let _ = self.commands.send(command);
@@ -58,15 +58,15 @@ impl Begun {
 
     /// Sends a tick, unless the previous one is still unhandled.
     pub(super) fn tick(&mut self, is_open: bool) {
-        if self.view().handled >= self.told_tick {
-            self.tell(Command::Tick { is_open });
-            self.told_tick = self.told;
+        if self.view().handled >= self.last_tick_command {
+            self.send(Command::Tick { is_open });
+            self.last_tick_command = self.commands_sent;
         }
     }
 
     /// Returns whether `view` reflects the latest scheduling command.
     pub(super) fn is_fresh(&self, view: &View) -> bool {
-        view.handled >= self.told_turn
+        view.handled >= self.last_turn_command
     }
 
     pub(super) fn may_be_in_attempt(&self) -> bool {
@@ -76,7 +76,7 @@ impl Begun {
 
     #[cfg(test)]
     pub(super) fn is_idle(&self) -> bool {
-        self.view().handled == self.told
+        self.view().handled == self.commands_sent
     }
 }
 
@@ -84,33 +84,44 @@ impl Hub {
     /// Spawns a job's task and attaches the sessions of its agencies.
     pub(super) fn start(
         &mut self,
-        queued: &Queued,
+        queued: &QueuedJob,
         spec: JobSpec,
         estimate: Option<u64>,
         how: Opening,
     ) {
         let id = queued.id.clone();
-        let ((commands, heard), (shown, view)) =
+        let ((commands, heard), (view_sender, view)) =
             (mpsc::unbounded_channel(), watch::channel(View::OPENING));
         let context = Context {
-            writer: self.writer_of(&id),
+            writer: self.job_writer(&id),
             timeouts: self.timeouts,
             capacity: self.capacity,
             rank: precedence::rank(queued.place, queued.submitted_at),
             reports: self.reports.0.clone(),
         };
-        let task = self.tasks.spawn(runner::run(id.clone(), how, context, heard, shown));
-        let (agencies, (told, told_turn, told_tick)) = (spec.agencies.clone(), (1, 1, 0));
-        let job = Begun { id, spec, estimate, commands, view, task, told, told_turn, told_tick };
+        let task = self.tasks.spawn(runner::run(id.clone(), how, context, heard, view_sender));
+        let (agencies, (commands_sent, last_turn_command, last_tick_command)) =
+            (spec.agencies.clone(), (1, 1, 0));
+        let job = RunningJob {
+            id,
+            spec,
+            estimate,
+            commands,
+            view,
+            task,
+            commands_sent,
+            last_turn_command,
+            last_tick_command,
+        };
         self.jobs.push(job);
         for agency in agencies {
-            self.introduce(self.jobs.len() - 1, &agency);
+            self.attach_session(self.jobs.len() - 1, &agency);
         }
     }
 
     /// Attaches an agency's session to a job, if the agency is connected and in the job.
-    pub(super) fn introduce(&mut self, job: usize, agency: &str) {
-        let job = self.jobs.get_mut(job).filter(|job| job.has(agency));
+    pub(super) fn attach_session(&mut self, job: usize, agency: &str) {
+        let job = self.jobs.get_mut(job).filter(|job| job.has_agency(agency));
         let (Some(job), Some(session)) = (job, self.sessions.get(agency)) else { return };
         let link = Link {
             agency: agency.to_owned(),
@@ -119,21 +130,24 @@ impl Hub {
             frames: session.frames.downgrade(),
             before_offer: self.studies.offers_for(&job.spec, agency),
         };
-        job.tell(Command::Connected(Box::new(link)));
+        job.send(Command::Connected(Box::new(link)));
     }
 
-    pub(super) fn tell_jobs_of(&mut self, agency: &str, command: impl Fn() -> Command) {
-        self.jobs.iter_mut().filter(|job| job.has(agency)).for_each(|job| job.tell(command()));
+    pub(super) fn send_to_agency_jobs(&mut self, agency: &str, command: impl Fn() -> Command) {
+        self.jobs
+            .iter_mut()
+            .filter(|job| job.has_agency(agency))
+            .for_each(|job| job.send(command()));
     }
 
     /// Makes the selected jobs repeat their offer to busy agencies.
-    pub(super) fn ask_busy(&mut self, is_meant: impl Fn(&Begun) -> bool) {
+    pub(super) fn retry_busy_agencies(&mut self, is_selected: impl Fn(&RunningJob) -> bool) {
         let claims = self.claims();
-        for job in self.jobs.iter_mut().filter(|job| is_meant(job)) {
+        for job in self.jobs.iter_mut().filter(|job| is_selected(job)) {
             let view = job.view();
             if view.is_offered {
                 let waits = |own: Arc<Claim>| claims.iter().any(|(_, other)| own.waits_for(other));
-                job.tell(Command::AskBusy { is_behind: view.claim.is_some_and(waits) });
+                job.send(Command::RetryBusy { is_behind: view.claim.is_some_and(waits) });
             }
         }
     }
@@ -154,7 +168,7 @@ impl Hub {
     pub(super) fn on_report(&mut self, report: Report) {
         match report {
             Report::Changed => self.schedule(),
-            Report::Broken { agency, session, why } => self.break_off(&agency, session, why),
+            Report::Broken { agency, session, why } => self.abort_session(&agency, session, why),
         }
     }
 
@@ -167,15 +181,15 @@ impl Hub {
         ended: Result<(Id, anyhow::Result<Exit>), JoinError>,
     ) -> anyhow::Result<()> {
         let (task, exit) = ended.unwrap_or_else(|panicked| (panicked.id(), Err(panicked.into())));
-        let Some(place) = self.jobs.iter().position(|job| job.task.id() == task) else {
+        let Some(index) = self.jobs.iter().position(|job| job.task.id() == task) else {
             return Ok(());
         };
-        let job = self.jobs.remove(place);
+        let job = self.jobs.remove(index);
         let hash = job.view().hash;
-        self.metrics.job_gone(&job.id);
-        hash.into_iter().for_each(|hash| self.begun.add(hash, &job.id));
+        self.metrics.remove_job(&job.id);
+        hash.into_iter().for_each(|hash| self.started_jobs.insert(hash, &job.id));
         if let (Ok(Exit::Over(heard)), Some(hash)) = (&exit, hash) {
-            self.unended.remove(&job.id);
+            self.jobs_awaiting_end.remove(&job.id);
             // Notify agencies that connected while the job was ending.
             for agency in &job.spec.agencies {
                 if self.sessions.get(agency).is_some_and(|session| !heard.contains(&session.id)) {
@@ -184,8 +198,8 @@ impl Hub {
             }
         }
         if hash.is_some() && !matches!(exit, Ok(Exit::Over(_))) {
-            self.left.insert(job.id.clone());
-            self.unended.insert(job.id.clone());
+            self.interrupted_jobs.insert(job.id.clone());
+            self.jobs_awaiting_end.insert(job.id.clone());
         }
         let has_failed = exit.is_err();
         match exit {
@@ -194,13 +208,13 @@ impl Hub {
             }
             Err(error) => self.set_aside(&job.id, Some(&job.spec), &error),
             // The job failed before it had a runner to update the metrics.
-            Ok(Exit::Over(_)) if hash.is_none() && !job.spec.is_question() => {
-                self.metrics.job_over(false);
+            Ok(Exit::Over(_)) if hash.is_none() && !job.spec.is_query() => {
+                self.metrics.job_ended(false);
             }
             Ok(_) => {}
         }
         // The job's agencies are free again, unless the task failed and will be retried.
-        self.ask_busy(|other| !has_failed && other.shares_with(&job));
+        self.retry_busy_agencies(|other| !has_failed && other.shares_agency_with(&job));
         self.schedule();
         Ok(())
     }

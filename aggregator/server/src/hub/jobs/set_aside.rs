@@ -10,7 +10,7 @@ use tributary_control_plane::jobs::reasons;
 use tributary_coordinator::precedence::Claim;
 use tributary_coordinator::{JobPhase, Progress};
 use tributary_job::{JobHash, JobSpec};
-use tributary_store::{Commit, JobState, Queued, StoreError};
+use tributary_store::{Commit, JobState, QueuedJob, StoreError};
 use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use crate::hub::{Hub, ended_jobs, is_temporary};
@@ -50,20 +50,21 @@ impl Hub {
             tracing::warn!("{error}");
             return;
         }
-        let (reason, text) = cause(id, error);
-        let longest = match reason {
+        let (reason, text) = describe_failure(id, error);
+        let max_pause = match reason {
             PauseReason::StoreUnavailable => FIRST_PAUSE,
-            _ if self.left.contains(id) => MAX_PAUSE_AFTER_RUNNING,
+            _ if self.interrupted_jobs.contains(id) => MAX_PAUSE_AFTER_RUNNING,
             _ => MAX_PAUSE,
         };
         let before = self.set_aside.get(id);
-        let pause = before.map_or(FIRST_PAUSE, |before| (before.pause * 2).min(longest));
-        if before.is_none() || self.outage.next(Instant::now()).is_some() {
+        let pause = before.map_or(FIRST_PAUSE, |before| (before.pause * 2).min(max_pause));
+        if before.is_none() || self.outage.admit_line(Instant::now()).is_some() {
             tracing::error!(job = %id, "the job will be retried while other jobs continue: {error:#}");
         }
         self.metrics.job_paused(id, Some(&reason));
-        let claim =
-            spec.filter(|spec| !spec.is_question() && self.unended.contains(id)).map(|spec| {
+        let claim = spec
+            .filter(|spec| !spec.is_query() && self.jobs_awaiting_end.contains(id))
+            .map(|spec| {
                 Arc::new(Claim {
                     agencies: spec.agencies.clone(),
                     has_begun: true,
@@ -96,7 +97,10 @@ impl Hub {
     }
 
     /// Stores the new failure causes of these jobs, none of which has a task.
-    pub(in crate::hub) async fn show_causes(&mut self, jobs: &[Queued]) -> anyhow::Result<()> {
+    pub(in crate::hub) async fn store_failure_causes(
+        &mut self,
+        jobs: &[QueuedJob],
+    ) -> anyhow::Result<()> {
         for job in jobs {
             let unwritten = self.set_aside.get(&job.id).and_then(|failed| failed.unwritten.clone());
             let Some((reason, text)) = unwritten else { continue };
@@ -122,7 +126,7 @@ impl Hub {
                 };
                 Commit { progress: Some(serde_json::to_string(&progress)?), ..Commit::default() }
             };
-            if let Err(error) = self.writer_of(&job.id).try_commit(&job.id, commit).await {
+            if let Err(error) = self.job_writer(&job.id).try_commit(&job.id, commit).await {
                 tracing::debug!(job = %job.id, %error, "cannot store the job's failure cause yet");
             } else if let Some(failed) = self.set_aside.get_mut(&job.id) {
                 failed.unwritten = None;
@@ -133,29 +137,35 @@ impl Hub {
 
     /// Tells nodes of the jobs that have ended without a task to say so, such as one that was cancelled while set aside.
     /// `queue` has all jobs that are not over.
-    pub(in crate::hub) async fn announce_ends(&mut self, queue: &[Queued]) -> anyhow::Result<()> {
+    pub(in crate::hub) async fn announce_ends(
+        &mut self,
+        queue: &[QueuedJob],
+    ) -> anyhow::Result<()> {
         for (agency, hash) in std::mem::take(&mut self.unsent_ends) {
             self.send_end(&agency, hash);
         }
         let begun = queue.iter().filter(|job| job.state == JobState::Training);
-        self.unended.extend(begun.map(|job| job.id.clone()));
+        self.jobs_awaiting_end.extend(begun.map(|job| job.id.clone()));
         let open = queue.iter().map(|job| &job.id).chain(self.jobs.iter().map(|job| &job.id));
         let open: HashSet<&String> = open.collect();
         let ended: Vec<String> =
-            self.unended.iter().filter(|id| !open.contains(id)).cloned().collect();
+            self.jobs_awaiting_end.iter().filter(|id| !open.contains(id)).cloned().collect();
         for id in ended {
             let job = match self.store.job(&id).await {
                 Err(error) if error.failure_cause().is_temporary() => return Err(error.into()),
                 job => job.ok().flatten(),
             };
-            self.unended.remove(&id);
+            self.jobs_awaiting_end.remove(&id);
             let failed = job.filter(|job| job.state == JobState::Failed);
             let Some(manifest) = failed.and_then(|job| job.manifest) else { continue };
-            let hash = JobHash::of(manifest.as_bytes()).0;
-            let agencies = tributary_job::json::manifest(&manifest).map(|read| read.spec.agencies);
+            let hash = JobHash::from_canonical(manifest.as_bytes()).0;
+            let agencies =
+                tributary_job::json::parse_manifest(&manifest).map(|read| read.spec.agencies);
             let agencies = agencies.unwrap_or_default();
             agencies.iter().for_each(|agency| self.send_end(agency, hash));
-            self.ask_busy(|other| agencies.iter().any(|agency| other.has(agency)));
+            self.retry_busy_agencies(|other| {
+                agencies.iter().any(|agency| other.has_agency(agency))
+            });
         }
         Ok(())
     }
@@ -164,7 +174,8 @@ impl Hub {
     /// connects.
     pub(super) fn send_end(&mut self, agency: &str, hash: [u8; 32]) {
         let Some(session) = self.sessions.get(agency) else { return };
-        if let Err(TrySendError::Full(_)) = session.frames.try_send(ended_jobs::end_of(hash)) {
+        if let Err(TrySendError::Full(_)) = session.frames.try_send(ended_jobs::job_end_frame(hash))
+        {
             self.unsent_ends.push((agency.to_owned(), hash));
         }
     }
@@ -179,7 +190,7 @@ pub(in crate::hub) fn is_store_unavailable(error: &anyhow::Error) -> bool {
 }
 
 /// The typed reason and the sentence for a job's status. Every member may read that, so it names no path and no server.
-fn cause(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
+fn describe_failure(id: &str, error: &anyhow::Error) -> (PauseReason, String) {
     if is_store_unavailable(error) {
         let text = "the aggregator cannot read the job's state now; the job resumes automatically";
         return (PauseReason::StoreUnavailable, text.to_owned());

@@ -34,7 +34,7 @@ impl HiddenFromRequesters {
         }
         let open = studies
             .iter()
-            .filter(|known| known.study.project.is_none() && known.heard.ended.is_none());
+            .filter(|known| known.study.project.is_none() && known.delivery.ended.is_none());
         let requesters = open.map(|known| known.submitter.clone()).collect();
         self.by_requester = projects::hidden_from(store, requesters).await?;
         self.read = (changes, now);
@@ -45,7 +45,7 @@ impl HiddenFromRequesters {
     pub(super) fn holds(&self, known: &KnownStudy, agency: &str) -> bool {
         let hidden =
             self.by_requester.get(&known.submitter).filter(|_| known.study.project.is_none());
-        hidden.is_some_and(|hidden| hidden.has(agency, &known.study.dataset))
+        hidden.is_some_and(|hidden| hidden.contains(agency, &known.study.dataset))
             && !known.is_known_to(agency)
     }
 }

@@ -8,30 +8,30 @@ mod requesters;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-use tributary_control_plane::audit::{Act, Actor, SERVICE};
+use tributary_control_plane::audit::{Actor, AuditEvent, SERVICE};
 use tributary_control_plane::studies::{OUTDATED, is_over};
 use tributary_control_plane::unix_now;
 use tributary_job::catalogue::{Study, study_digest};
 use tributary_job::{JobSpec, Version};
 use tributary_store::{StoreError, StoredAnswer};
-use tributary_value::calendar::utc_day;
+use tributary_value::calendar::format_utc_date;
 use tributary_value::terminal::printable;
 use tributary_wire::session::{Hello, StudyAnswer, StudyOffer, StudyReply, ToNode};
 
 use self::hidden::HiddenFromRequesters;
-use super::ended_studies::Heard;
-use super::joined::Joined;
+use super::ended_studies::StudyDelivery;
+use super::project_membership::ProjectMemberships;
 use super::{Hub, Session};
 
 /// Studies are sent only while a node's queue is shorter than this, which leaves the rest for jobs.
-const QUEUED: usize = 16;
+const MAX_QUEUED_FRAMES: usize = 16;
 
 /// Maximum answers stored per tick, because rounds wait for the disk meanwhile.
-const AT_ONCE: usize = 8;
+const MAX_ANSWERS_PER_TICK: usize = 8;
 
 /// Maximum answer changes per agency and hour, beyond one per study. This keeps a faulty node from flooding the audit
 /// log and disk.
-const CHANGES: usize = 1000;
+const MAX_CHANGES_PER_HOUR: usize = 1000;
 
 /// Seconds.
 const HOUR: i64 = 3600;
@@ -42,15 +42,15 @@ pub(super) struct KnownStudies {
     /// All studies, in request order.
     pub(super) all: Vec<KnownStudy>,
     /// Indices into `all`, by study hash.
-    places: HashMap<[u8; 32], usize>,
+    index_by_hash: HashMap<[u8; 32], usize>,
     /// The value of [`study_changes`](tributary_store::Store::study_changes) at the last read.
     stored: (u64, u64),
     /// Each agency's delivery state in its newest session.
-    heard: HashMap<String, InSession>,
+    sessions: HashMap<String, SessionStudies>,
     /// Study index and agency of each answer that is not stored yet.
     unwritten: VecDeque<(usize, String)>,
     /// Each agency's current hour and number of answers in it, for rate limiting.
-    counted: HashMap<String, (i64, usize)>,
+    answer_counts: HashMap<String, (i64, usize)>,
     hidden: HiddenFromRequesters,
     /// When the requesters' details were last read, in Unix seconds.
     requesters_read: i64,
@@ -58,7 +58,7 @@ pub(super) struct KnownStudies {
 
 /// The delivery state of studies in one session.
 #[derive(Debug, Default)]
-struct InSession {
+struct SessionStudies {
     /// The session's number.
     id: u64,
     /// Index of the next study to consider. Earlier ones were sent, are held, or do not concern the agency.
@@ -67,7 +67,7 @@ struct InSession {
     held: BTreeSet<usize>,
     /// Indices of studies that were sent with outdated requester details.
     outdated: BTreeSet<usize>,
-    joined: Joined,
+    joined: ProjectMemberships,
 }
 
 #[derive(Debug)]
@@ -79,44 +79,45 @@ pub(super) struct KnownStudy {
     at: i64,
     pub(super) offer: StudyOffer,
     /// Each agency's latest answer.
-    pub(super) said: HashMap<String, StoredAnswer>,
-    pub(super) heard: Heard,
+    pub(super) answers: HashMap<String, StoredAnswer>,
+    pub(super) delivery: StudyDelivery,
 }
 
 impl KnownStudies {
     /// Adopts a stored answer, unless this process has a newer one.
-    pub(super) fn read_again(&mut self, study: &[u8; 32], answer: StoredAnswer) {
-        let place = self.places.get(study).copied();
-        let place =
-            place.filter(|place| !self.unwritten.contains(&(*place, answer.agency.clone())));
-        if let Some(known) = place.and_then(|place| self.all.get_mut(place)) {
-            known.said.insert(answer.agency.clone(), answer);
+    pub(super) fn reload_answer(&mut self, study: &[u8; 32], answer: StoredAnswer) {
+        let index = self.index_by_hash.get(study).copied();
+        let index =
+            index.filter(|index| !self.unwritten.contains(&(*index, answer.agency.clone())));
+        if let Some(known) = index.and_then(|index| self.all.get_mut(index)) {
+            known.answers.insert(answer.agency.clone(), answer);
         }
     }
 
     /// Returns whether an agency has confirmed in this session that it is in a project with a dataset.
     pub(super) fn has_joined(&self, agency: &str, session: u64, with: (&str, &str)) -> bool {
-        self.heard.get(agency).is_some_and(|own| own.id == session && own.joined.has(with))
+        self.sessions.get(agency).is_some_and(|own| own.id == session && own.joined.is_member(with))
     }
 
     /// Returns the offers of a job's project and study that apply to an agency.
     pub(super) fn offers_for(&self, spec: &JobSpec, agency: &str) -> Vec<ToNode> {
         let charter = spec.project.as_deref().and_then(|project| {
             let is_it = |study: &Study| {
-                study.charter_of() == Some(project) && study.dataset == spec.dataset
+                study.charter_project() == Some(project) && study.dataset == spec.dataset
             };
             self.all.iter().find(|known| is_it(&known.study))
         });
         let study = spec.study.as_ref().and_then(|study| {
             let mut hash = [0; 32];
             hex::decode_to_slice(study, &mut hash).ok()?;
-            self.all.get(*self.places.get(&hash)?)
+            self.all.get(*self.index_by_hash.get(&hash)?)
         });
         // Use the last known answer, because a running job is offered as soon as a session opens.
-        let said = charter.and_then(|charter| charter.said.get(agency));
-        let is_in = said.is_some_and(|said| said.answer == StudyAnswer::Approved.as_str());
-        let study = study.filter(|study| is_in || study.needs(agency).is_none());
-        let both = charter.into_iter().chain(study).filter(|known| known.names(agency));
+        let recorded = charter.and_then(|charter| charter.answers.get(agency));
+        let is_in =
+            recorded.is_some_and(|recorded| recorded.answer == StudyAnswer::Approved.as_str());
+        let study = study.filter(|study| is_in || study.required_membership(agency).is_none());
+        let both = charter.into_iter().chain(study).filter(|known| known.includes_agency(agency));
         both.map(|known| ToNode::StudyOffer(known.offer.clone())).collect()
     }
 }
@@ -129,17 +130,17 @@ impl KnownStudy {
 
     /// Returns whether the node's software can parse the study. Older software rejects unknown fields.
     fn can_be_read(&self, hello: &Hello) -> bool {
-        let least = match self.study.columns.is_empty() {
+        let min_version = match self.study.columns.is_empty() {
             _ if self.study.project.is_some() => Version::TWELVE,
             true => Version::WITH_STUDY,
             false => Version::WITH_STUDY_COLUMNS,
         };
-        hello.manifest_version >= least.number()
+        hello.manifest_version >= min_version.number()
     }
 
     /// Marks an agency whose software is too old for a study with columns or a project, and returns whether the mark is
     /// new. Other studies never get this mark.
-    fn is_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
+    fn mark_if_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
         let is_plain = self.study.columns.is_empty() && self.study.project.is_none();
         if is_plain || self.can_be_read(hello) || !self.is_for(agency, hello) {
             return false;
@@ -152,37 +153,43 @@ impl KnownStudy {
             at,
             message: String::new(),
         };
-        let before = self.said.insert(agency.to_owned(), outdated);
+        let before = self.answers.insert(agency.to_owned(), outdated);
         before.is_none_or(|before| before.answer != OUTDATED)
     }
 
     fn is_for(&self, agency: &str, hello: &Hello) -> bool {
-        self.heard.ended.is_none()
+        self.delivery.ended.is_none()
             && hello.datasets.iter().any(|offered| offered.name.as_str() == self.study.dataset)
-            && self.names(agency)
+            && self.includes_agency(agency)
     }
 
-    fn names(&self, agency: &str) -> bool {
+    fn includes_agency(&self, agency: &str) -> bool {
         let agencies = &self.study.agencies;
         agencies.is_empty() || agencies.iter().any(|named| named == agency)
     }
 
     /// Returns whether the agency has received the study.
     pub(super) fn is_known_to(&self, agency: &str) -> bool {
-        self.said.get(agency).is_some_and(|said| said.answer != OUTDATED)
-            || self.heard.asked.contains(agency)
+        self.answers.get(agency).is_some_and(|recorded| recorded.answer != OUTDATED)
+            || self.delivery.offered_to.contains(agency)
     }
 
     /// Returns the project and dataset that an agency must join to receive this study. An agency that already has the
     /// study receives it again even after leaving, so that it can withdraw its approval.
-    fn needs(&self, agency: &str) -> Option<(&str, &str)> {
+    fn required_membership(&self, agency: &str) -> Option<(&str, &str)> {
         let project = self.study.project.as_deref().filter(|_| !self.study.charter)?;
         (!self.is_known_to(agency)).then_some((project, self.study.dataset.as_str()))
     }
 
     /// Whether it waits for an agency to join its project, or for the agency's dataset to be shown to its requester.
-    fn is_held(&self, agency: &str, joined: &Joined, hidden: &HiddenFromRequesters) -> bool {
-        self.needs(agency).is_some_and(|with| !joined.has(with)) || hidden.holds(self, agency)
+    fn is_held(
+        &self,
+        agency: &str,
+        joined: &ProjectMemberships,
+        hidden: &HiddenFromRequesters,
+    ) -> bool {
+        self.required_membership(agency).is_some_and(|with| !joined.is_member(with))
+            || hidden.holds(self, agency)
     }
 
     /// Sends the offer. Returns false if the session's queue is too full.
@@ -190,7 +197,7 @@ impl KnownStudy {
         let is_sent = has_room(session)
             && session.frames.try_send(ToNode::StudyOffer(self.offer.clone())).is_ok();
         if is_sent {
-            self.heard.asked.insert(agency.to_owned());
+            self.delivery.offered_to.insert(agency.to_owned());
         }
         is_sent
     }
@@ -199,7 +206,7 @@ impl KnownStudy {
 /// Whether a study may go to a node now.
 pub(super) fn has_room(session: &Session) -> bool {
     let frames = &session.frames;
-    frames.max_capacity().saturating_sub(frames.capacity()) < QUEUED
+    frames.max_capacity().saturating_sub(frames.capacity()) < MAX_QUEUED_FRAMES
 }
 
 impl Hub {
@@ -216,7 +223,7 @@ impl Hub {
             tracing::debug!(%error, "cannot read the hidden datasets yet");
         }
         self.send_studies();
-        self.send_ends();
+        self.send_study_ends();
         if let Err(error) = self.write_answers().await {
             tracing::debug!(%error, "cannot store answers to studies yet");
         }
@@ -231,10 +238,10 @@ impl Hub {
         let (all, now) = (self.store.studies().await?, unix_now());
         // The newest comes first.
         for new in all.into_iter().rev() {
-            let known = self.studies.places.get(&new.hash);
-            if let Some(known) = known.and_then(|place| self.studies.all.get_mut(*place)) {
-                if new.ended_at.is_some() && known.heard.ended.is_none() {
-                    known.heard.end(&known.study, &new.submitter);
+            let known = self.studies.index_by_hash.get(&new.hash);
+            if let Some(known) = known.and_then(|index| self.studies.all.get_mut(*index)) {
+                if new.ended_at.is_some() && known.delivery.ended.is_none() {
+                    known.delivery.end(&known.study, &new.submitter);
                 }
                 continue;
             }
@@ -246,8 +253,8 @@ impl Hub {
             if is_over(&study, now) {
                 continue;
             }
-            let said = self.store.answers(&new.hash).await?.into_iter();
-            let said = said.map(|answer| (answer.agency.clone(), answer)).collect();
+            let recorded = self.store.answers(&new.hash).await?.into_iter();
+            let recorded = recorded.map(|answer| (answer.agency.clone(), answer)).collect();
             let signature = self.identity.sign(&study_digest(new.text.as_bytes()).0);
             let offer = StudyOffer {
                 study: new.text.into_bytes(),
@@ -255,19 +262,19 @@ impl Hub {
                 ended: None,
                 requester: None,
             };
-            let mut heard = Heard::default();
+            let mut heard = StudyDelivery::default();
             if new.ended_at.is_some() {
                 heard.end(&study, &new.submitter);
             }
-            self.studies.places.insert(new.hash, self.studies.all.len());
+            self.studies.index_by_hash.insert(new.hash, self.studies.all.len());
             self.studies.all.push(KnownStudy {
                 hash: new.hash,
                 study,
                 submitter: new.submitter,
                 at: new.at,
                 offer,
-                said,
-                heard,
+                answers: recorded,
+                delivery: heard,
             });
         }
         self.studies.stored = stored;
@@ -276,23 +283,23 @@ impl Hub {
 
     /// Sends each agency the studies that it has not received in its current session.
     pub(super) fn send_studies(&mut self) {
-        let today = utc_day(unix_now());
-        let KnownStudies { all, heard, unwritten, hidden, .. } = &mut self.studies;
+        let today = format_utc_date(unix_now());
+        let KnownStudies { all, sessions: heard, unwritten, hidden, .. } = &mut self.studies;
         for (agency, session) in &self.sessions {
             let own = heard.entry(agency.clone()).or_default();
             if own.id != session.id {
-                *own = InSession { id: session.id, ..InSession::default() };
+                *own = SessionStudies { id: session.id, ..SessionStudies::default() };
             }
-            let InSession { next, held, outdated, joined, .. } = own;
-            outdated.retain(|place| {
-                let Some(known) = all.get_mut(*place) else { return false };
+            let SessionStudies { next, held, outdated, joined, .. } = own;
+            outdated.retain(|index| {
+                let Some(known) = all.get_mut(*index) else { return false };
                 let is_offered =
                     known.study.until >= today && known.concerns(agency, &session.hello);
                 is_offered && !known.send(agency, session)
             });
-            held.retain(|place| {
-                let Some(known) = all.get_mut(*place) else { return false };
-                let is_open = known.study.until >= today && known.heard.ended.is_none();
+            held.retain(|index| {
+                let Some(known) = all.get_mut(*index) else { return false };
+                let is_open = known.study.until >= today && known.delivery.ended.is_none();
                 is_open && (known.is_held(agency, joined, hidden) || !known.send(agency, session))
             });
             while let Some(known) = all.get_mut(*next) {
@@ -304,7 +311,7 @@ impl Hub {
                         break;
                     }
                 }
-                if is_open && known.is_outdated(agency, &session.hello) {
+                if is_open && known.mark_if_outdated(agency, &session.hello) {
                     unwritten.push_back((*next, agency.clone()));
                 }
                 *next += 1;
@@ -314,29 +321,37 @@ impl Hub {
 
     /// Accepts an agency's answer to a study offered in this session. An agency may report a removed dataset without an
     /// offer.
-    pub(super) fn take_study_reply(&mut self, agency: &str, reply: &StudyReply) {
+    pub(super) fn handle_study_reply(&mut self, agency: &str, reply: &StudyReply) {
         let Some(session) = self.sessions.get(agency) else { return };
-        let KnownStudies { all, places, heard, unwritten, counted, .. } = &mut self.studies;
+        let KnownStudies {
+            all,
+            index_by_hash: places,
+            sessions: heard,
+            unwritten,
+            answer_counts: counted,
+            ..
+        } = &mut self.studies;
         let Some(own) = heard.get_mut(agency).filter(|own| own.id == session.id) else { return };
-        let most = all.len() + CHANGES;
-        let place = places.get(&reply.study).copied();
-        let known = place.and_then(|place| Some((place, all.get_mut(place)?)));
+        let max_answers = all.len() + MAX_CHANGES_PER_HOUR;
+        let index = places.get(&reply.study).copied();
+        let known = index.and_then(|index| Some((index, all.get_mut(index)?)));
         // Keep the last answer from before the study ended.
-        if known.as_ref().is_some_and(|(_, known)| known.heard.ended.is_some()) {
+        if known.as_ref().is_some_and(|(_, known)| known.delivery.ended.is_some()) {
             return;
         }
-        let known = known.filter(|(place, known)| {
-            let is_past = *place < own.next && !own.held.contains(place);
-            let was_offered =
-                is_past && known.concerns(agency, &session.hello) && known.needs(agency).is_none();
+        let known = known.filter(|(index, known)| {
+            let is_past = *index < own.next && !own.held.contains(index);
+            let was_offered = is_past
+                && known.concerns(agency, &session.hello)
+                && known.required_membership(agency).is_none();
             let is_gone = reply.answer == StudyAnswer::UnknownDataset;
-            was_offered || (is_gone && known.said.contains_key(agency))
+            was_offered || (is_gone && known.answers.contains_key(agency))
         });
-        let Some((place, known)) = known else {
+        let Some((index, known)) = known else {
             tracing::warn!(%agency, ?reply, "ignored an answer to a study that was not offered");
             return;
         };
-        own.joined.hear(&known.study, reply);
+        own.joined.record_reply(&known.study, reply);
         let now = unix_now();
         let answer = StoredAnswer {
             agency: agency.to_owned(),
@@ -345,12 +360,12 @@ impl Hub {
             at: now,
             message: printable(reply.message.as_str()),
         };
-        let same = |said: &StoredAnswer| {
-            (&said.answer, said.until, &said.message)
+        let same = |recorded: &StoredAnswer| {
+            (&recorded.answer, recorded.until, &recorded.message)
                 == (&answer.answer, answer.until, &answer.message)
         };
         // Nodes repeat all answers at the start of each session.
-        if known.said.get(agency).is_some_and(same) {
+        if known.answers.get(agency).is_some_and(same) {
             return;
         }
         let (hour, count) = counted.entry(agency.to_owned()).or_default();
@@ -358,26 +373,26 @@ impl Hub {
             (*hour, *count) = (now / HOUR, 0);
         }
         *count += 1;
-        if *count > most {
-            if *count == most + 1 {
+        if *count > max_answers {
+            if *count == max_answers + 1 {
                 tracing::warn!(%agency, "the agency changes its answers to studies too often; further answers are ignored this hour");
             }
             return;
         }
-        known.said.insert(agency.to_owned(), answer);
-        let key = (place, agency.to_owned());
+        known.answers.insert(agency.to_owned(), answer);
+        let key = (index, agency.to_owned());
         if !unwritten.contains(&key) {
             unwritten.push_back(key);
         }
     }
 
     async fn write_answers(&mut self) -> Result<(), StoreError> {
-        for _ in 0..AT_ONCE {
-            let Some((place, agency)) = self.studies.unwritten.front() else { return Ok(()) };
-            let known = self.studies.all.get(*place);
-            if let Some((known, answer)) = known.and_then(|k| Some((k, k.said.get(agency)?))) {
+        for _ in 0..MAX_ANSWERS_PER_TICK {
+            let Some((index, agency)) = self.studies.unwritten.front() else { return Ok(()) };
+            let known = self.studies.all.get(*index);
+            if let Some((known, answer)) = known.and_then(|k| Some((k, k.answers.get(agency)?))) {
                 self.store.put_answer(&known.hash, answer).await?;
-                self.note_decision(&known.hash, answer).await?;
+                self.audit_decision(&known.hash, answer).await?;
             }
             self.studies.unwritten.pop_front();
         }
@@ -385,7 +400,7 @@ impl Hub {
     }
 
     /// Appends approvals and refusals to the audit log. Automatic answers are not logged.
-    async fn note_decision(
+    async fn audit_decision(
         &self,
         study: &[u8; 32],
         answer: &StoredAnswer,
@@ -397,8 +412,8 @@ impl Hub {
         let (study, agency, answer) =
             (hex::encode(study), answer.agency.clone(), decision.as_str());
         tracing::info!(%study, %agency, %answer, "an agency has decided on a study");
-        let act = Act::AccessDecided { study, agency, answer };
-        Actor::new(self.identity.clone(), SERVICE).note(&self.store, act).await
+        let act = AuditEvent::AccessDecided { study, agency, answer };
+        Actor::new(self.identity.clone(), SERVICE).log_event(&self.store, act).await
     }
 }
 

@@ -25,13 +25,13 @@ impl KnownStudies {
             // A project outlives the operator who made it, and another person may have that name by now.
             let is_successor = known.study.charter
                 && persons.iter().any(|one| one.member == *member && one.enrolled_at > known.at);
-            let is_ended = known.heard.ended.is_some();
+            let is_ended = known.delivery.ended.is_some();
             let current = requester(member, if is_successor || is_ended { &[] } else { &details });
             if known.offer.requester.replace(current.clone()) == Some(current) || is_ended {
                 continue;
             }
-            for (agency, session) in &mut self.heard {
-                if place < session.next && known.heard.asked.contains(agency) {
+            for (agency, session) in &mut self.sessions {
+                if place < session.next && known.delivery.offered_to.contains(agency) {
                     session.outdated.insert(place);
                 }
             }

@@ -47,7 +47,7 @@ async fn open_with(
         training_jobs: 1,
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
-        book: None,
+        ledger: None,
     };
     let (frames, received) = mpsc::channel(64);
     let (agency, address, keep) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
@@ -80,7 +80,7 @@ async fn request(hub: &Hub, study: &Study) -> [u8; 32] {
     hash
 }
 
-async fn say(hub: &mut Hub, id: u64, study: [u8; 32], answer: StudyAnswer) {
+async fn send_answer(hub: &mut Hub, id: u64, study: [u8; 32], answer: StudyAnswer) {
     let until = if answer == StudyAnswer::Approved { 4_000_000_000 } else { 0 };
     let frame =
         FromNode::StudyReply(StudyReply { study, answer, until, message: Default::default() });
@@ -132,14 +132,14 @@ async fn whom_a_study_concerns_hears_of_it_at_once_and_in_every_session() {
 #[tokio::test]
 async fn a_node_that_takes_no_frames_leaves_the_room_for_jobs() {
     let (_dir, mut hub) = hub().await;
-    for i in 0..2 * QUEUED {
+    for i in 0..2 * MAX_QUEUED_FRAMES {
         request(&hub, &Study { title: i.to_string(), ..study() }).await;
     }
     let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
     hub.offer_studies().await;
-    assert_eq!(titles(&hub, &mut received).len(), QUEUED);
+    assert_eq!(titles(&hub, &mut received).len(), MAX_QUEUED_FRAMES);
     hub.offer_studies().await;
-    assert_eq!(titles(&hub, &mut received).len(), QUEUED);
+    assert_eq!(titles(&hub, &mut received).len(), MAX_QUEUED_FRAMES);
 }
 
 #[tokio::test]
@@ -150,24 +150,24 @@ async fn an_answer_counts_for_a_study_that_was_offered_and_the_newest_is_kept() 
     let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(titles(&hub, &mut received).len(), 1);
     for study in [other, [7; 32]] {
-        say(&mut hub, 1, study, StudyAnswer::Approved).await;
+        send_answer(&mut hub, 1, study, StudyAnswer::Approved).await;
         assert!(answers(&hub, study).await.is_empty());
     }
     for answer in [StudyAnswer::Waits, StudyAnswer::Approved] {
-        say(&mut hub, 1, asked, answer).await;
+        send_answer(&mut hub, 1, asked, answer).await;
         assert_eq!(answers(&hub, asked).await, [answer.as_str()]);
     }
     // The same once more, to a service that has started again.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
     open(&mut hub, 1, MANIFEST_VERSION).await;
-    say(&mut hub, 1, asked, StudyAnswer::Approved).await;
+    send_answer(&mut hub, 1, asked, StudyAnswer::Approved).await;
     let decisions =
         |record: Vec<String>| record.iter().filter(|line| line.contains("access-decided")).count();
-    assert_eq!(decisions(hub.store.own_record().await.unwrap()), 1);
-    say(&mut hub, 1, asked, StudyAnswer::Refused).await;
+    assert_eq!(decisions(hub.store.audit_log().await.unwrap()), 1);
+    send_answer(&mut hub, 1, asked, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, asked).await, ["refused"]);
-    assert_eq!(decisions(hub.store.own_record().await.unwrap()), 2);
+    assert_eq!(decisions(hub.store.audit_log().await.unwrap()), 2);
 }
 
 #[tokio::test]
@@ -176,14 +176,14 @@ async fn an_agency_whose_dataset_is_gone_says_so_unasked() {
     let asked = request(&hub, &study()).await;
     let never = request(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
     open(&mut hub, 1, MANIFEST_VERSION).await;
-    say(&mut hub, 1, asked, StudyAnswer::Approved).await;
+    send_answer(&mut hub, 1, asked, StudyAnswer::Approved).await;
     // The next session is without the dataset, so nothing is offered in it.
     let mut received = open_with(&mut hub, 2, MANIFEST_VERSION, "toys").await;
     assert!(titles(&hub, &mut received).is_empty());
-    say(&mut hub, 2, asked, StudyAnswer::Refused).await;
+    send_answer(&mut hub, 2, asked, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, asked).await, ["approved"], "that needs an offer");
     for study in [asked, never] {
-        say(&mut hub, 2, study, StudyAnswer::UnknownDataset).await;
+        send_answer(&mut hub, 2, study, StudyAnswer::UnknownDataset).await;
     }
     assert_eq!(answers(&hub, asked).await, ["unknown-dataset"]);
     assert!(answers(&hub, never).await.is_empty());
@@ -195,13 +195,13 @@ async fn an_agency_that_changes_its_mind_without_end_is_heard_so_often_an_hour()
     let study = request(&hub, &study()).await;
     open(&mut hub, 1, MANIFEST_VERSION).await;
     // The hour may end meanwhile.
-    for until in 1..=3 * CHANGES as u64 {
+    for until in 1..=3 * MAX_CHANGES_PER_HOUR as u64 {
         let reply =
             StudyReply { study, answer: StudyAnswer::Approved, until, message: Default::default() };
-        hub.take_study_reply("nih", &reply);
+        hub.handle_study_reply("nih", &reply);
     }
-    let said = hub.studies.all[0].said["nih"].until;
-    assert!(said < 3 * CHANGES as i64, "{said}");
+    let said = hub.studies.all[0].answers["nih"].until;
+    assert!(said < 3 * MAX_CHANGES_PER_HOUR as i64, "{said}");
     assert_eq!(hub.studies.unwritten.len(), 1);
 }
 
@@ -220,7 +220,7 @@ async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
         assert_eq!(titles, sent);
         assert_eq!(answers(&hub, hash).await, ["outdated"]);
     }
-    say(&mut hub, 2, hash, StudyAnswer::Waits).await;
+    send_answer(&mut hub, 2, hash, StudyAnswer::Waits).await;
     assert_eq!(answers(&hub, hash).await, ["waits"]);
 }
 
@@ -239,11 +239,11 @@ fn ends(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
 #[tokio::test]
 async fn who_knows_a_study_hears_once_a_session_that_its_requester_is_gone_and_nobody_else_does() {
     let (_dir, mut hub) = hub().await;
-    hub.store.let_in("researcher/ada", 1).await.unwrap();
+    hub.store.admit_person("researcher/ada", 1).await.unwrap();
     let asked = request(&hub, &study()).await;
     let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(ends(&mut received), ["open"]);
-    say(&mut hub, 1, asked, StudyAnswer::Approved).await;
+    send_answer(&mut hub, 1, asked, StudyAnswer::Approved).await;
 
     // A job of hers that goes on needs its study.
     let toy = include_str!("../../../../../simulations/scenarios/toy-job.toml");
@@ -265,7 +265,7 @@ async fn who_knows_a_study_hears_once_a_session_that_its_requester_is_gone_and_n
         assert_eq!(ends(&mut received), expected);
     }
     // The agency's earlier answer stays visible, although the node now answers differently.
-    say(&mut hub, 1, asked, StudyAnswer::Refused).await;
+    send_answer(&mut hub, 1, asked, StudyAnswer::Refused).await;
     assert_eq!(answers(&hub, asked).await, ["approved"]);
     let mut received = open(&mut hub, 2, MANIFEST_VERSION).await;
     assert_eq!(ends(&mut received), [gone]);
@@ -274,7 +274,7 @@ async fn who_knows_a_study_hears_once_a_session_that_its_requester_is_gone_and_n
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
     assert_eq!(ends(&mut open(&mut hub, 1, MANIFEST_VERSION).await), [gone]);
-    hub.studies.all[0].said.clear();
+    hub.studies.all[0].answers.clear();
     assert!(ends(&mut open(&mut hub, 2, MANIFEST_VERSION).await).is_empty());
 }
 
@@ -291,7 +291,7 @@ async fn a_project_goes_to_software_that_knows_projects_and_before_its_jobs() {
     }
     let mut received = open(&mut hub, 2, Version::TWELVE.number()).await;
     assert_eq!(titles(&hub, &mut received), ["charter"]);
-    say(&mut hub, 2, hashes[1], StudyAnswer::Approved).await;
+    send_answer(&mut hub, 2, hashes[1], StudyAnswer::Approved).await;
     assert_eq!(titles(&hub, &mut received), ["study"]);
 
     let job = include_str!("../../../../../simulations/scenarios/toy-job.toml");

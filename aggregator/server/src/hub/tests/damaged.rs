@@ -1,15 +1,15 @@
 //! A job whose stored state is damaged: it says so, holds up no other job, and its end reaches the nodes.
 
-use tributary_control_plane::jobs::arrange;
+use tributary_control_plane::jobs::queue;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::view::View;
-use tributary_daemon::observe::Observed as _;
+use tributary_daemon::monitoring::MonitoringSource as _;
 use tributary_store::{CertifiedState, Objects};
 use tributary_wire::reasons::PauseReason;
 
 use super::*;
 
-impl Scene {
+impl HubFixture {
     /// Starts the service again on this store, and connects all agencies.
     async fn restart_on(&mut self, store: Store) {
         self.hub = hub(store, &self.identity);
@@ -27,13 +27,13 @@ impl Scene {
     }
 
     async fn status(&self, job: &str) -> JobStatus {
-        arrange::status(&View::whole(&self.hub.store), job).await.unwrap()
+        queue::status(&View::whole(&self.hub.store), job).await.unwrap()
     }
 }
 
 #[tokio::test]
 async fn a_job_whose_predecessor_is_lost_waits_and_the_others_go_on() {
-    let (mut scene, long, _) = Scene::begun().await;
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
     let store = scene.hub.store.clone();
     let manifest = store.job("long").await.unwrap().unwrap().manifest.unwrap();
@@ -54,12 +54,12 @@ async fn a_job_whose_predecessor_is_lost_waits_and_the_others_go_on() {
     let step = status.step;
     assert!(step.contains("model of job old") && step.contains("backup restore"), "{step}");
     scene.all_accept(long).await;
-    assert_eq!(scene.told(), [Told::Offer(long), Told::Keys(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(long), ReceivedFrame::Keys(long)]);
 }
 
 #[tokio::test]
 async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_agencies() {
-    let (mut scene, long, _) = Scene::begun().await;
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
     let place = scene._dir.path().join("objects");
     std::fs::create_dir(&place).unwrap();
@@ -67,7 +67,7 @@ async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_
     let model = b"a model".to_vec();
     let certified = Some(CertifiedState { round: 0, bytes: model, certificate: vec![1] });
     store.commit("long", &Commit { certified, ..Commit::default() }).await.unwrap();
-    let files = std::fs::read_dir(store.objects_place().unwrap()).unwrap();
+    let files = std::fs::read_dir(store.objects_location().unwrap()).unwrap();
     for file in files.map(|file| file.unwrap().path()) {
         if std::fs::read(&file).unwrap() == b"a model" {
             std::fs::remove_file(file).unwrap();
@@ -80,29 +80,29 @@ async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_
     assert!(status.step.contains("is missing") && !status.step.contains('/'), "{}", status.step);
     let sample = r#"job_paused{job_id="long",reason="damaged"} 1"#;
     assert!(scene.hub.metrics.metrics().contains(sample));
-    assert_eq!(scene.told(), []);
+    assert_eq!(scene.take_frames(), []);
 
     scene.cancel("long").await;
-    assert_eq!(scene.told(), [Told::End(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(long)]);
     assert!(!scene.hub.metrics.metrics().contains(sample));
     scene.tick().await;
-    assert_eq!(scene.told(), [], "they are told once");
+    assert_eq!(scene.take_frames(), [], "they are told once");
 }
 
 #[tokio::test]
 async fn nodes_hear_of_a_job_that_fails_when_it_is_taken_up() {
-    let (mut scene, long, _) = Scene::begun().await;
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
     // The manifest names another signing key.
     scene.identity = Arc::new(Identity::generate().unwrap());
     scene.restart_on(scene.hub.store.clone()).await;
     assert_eq!(scene.state("long").await.0, JobState::Failed);
-    assert_eq!(scene.told(), [Told::End(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(long)]);
 }
 
 #[tokio::test]
 async fn a_job_with_a_damaged_snapshot_waits_and_resumes_after_the_repair() {
-    let (mut scene, long, _) = Scene::begun().await;
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
     let intact = scene.replace_snapshot(Vec::new()).await;
     let mut ahead: serde_json::Value = serde_json::from_slice(&intact).unwrap();
@@ -119,21 +119,21 @@ async fn a_job_with_a_damaged_snapshot_waits_and_resumes_after_the_repair() {
     scene.replace_snapshot(intact).await;
     scene.hub.set_aside.get_mut("long").unwrap().retry_at = Instant::now();
     scene.tick().await;
-    assert_eq!(scene.told(), [Told::Offer(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(long)]);
 }
 
 #[tokio::test]
 async fn an_end_that_finds_a_full_queue_is_sent_later() {
-    let (mut scene, long, _) = Scene::begun().await;
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
     scene.replace_snapshot(b"no snapshot".to_vec()).await;
     scene.restart_on(scene.hub.store.clone()).await;
-    while scene.hub.sessions["a"].frames.try_send(ended_jobs::end_of([0; 32])).is_ok() {}
+    while scene.hub.sessions["a"].frames.try_send(ended_jobs::job_end_frame([0; 32])).is_ok() {}
     scene.cancel("long").await;
     scene.tick().await;
     while scene.received[0].try_recv().is_ok() {}
     for _ in 0..2 {
         scene.tick().await;
     }
-    assert_eq!(scene.told(), [Told::End(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(long)]);
 }

@@ -3,9 +3,11 @@
 use tributary_job::catalogue::{Study, card_digest, study_digest};
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::source::{ApprovalKind, SourceStatement};
-use tributary_job::{JobHash, MAX_WAITING_QUESTIONS};
+use tributary_job::{JobHash, MAX_WAITING_QUERIES};
 use tributary_store::{Commit, JobState, NewCertificate, Offer, Store, StoredStudy};
-use tributary_wire::session::{Card, Dataset, FromNode, JobAnswer, JobReply, RefusalCode, Signed};
+use tributary_wire::session::{
+    Card, Dataset, FromNode, JobAnswer, JobReply, RefusalCode, SignedJson,
+};
 use tributary_wire::{DatasetName, PROTOCOL_VERSION, Text};
 
 use super::*;
@@ -67,22 +69,22 @@ fn key(agency: usize) -> Identity {
 
 /// A frame that an agency received, with the job's hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Told {
+enum ReceivedFrame {
     Offer([u8; 32]),
     Keys([u8; 32]),
     End([u8; 32]),
 }
 
-struct Scene {
+struct HubFixture {
     _dir: tempfile::TempDir,
     identity: Arc<Identity>,
     hub: Hub,
     received: Vec<mpsc::Receiver<ToNode>>,
 }
 
-impl Scene {
+impl HubFixture {
     /// Connects all agencies, and offers a training job and then a query.
-    async fn begun() -> (Self, [u8; 32], [u8; 32]) {
+    async fn with_training_and_query() -> (Self, [u8; 32], [u8; 32]) {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         for (agency, i) in AGENCIES.into_iter().zip(1_u8..) {
@@ -104,19 +106,23 @@ impl Scene {
         let mut new = Self { _dir: dir, identity, hub, received: Vec::new() };
         new.connect(&[]).await;
         new.tick().await;
-        let [Told::Offer(long)] = new.told()[..] else { panic!("one offer expected") };
+        let [ReceivedFrame::Offer(long)] = new.take_frames()[..] else {
+            panic!("one offer expected")
+        };
         new.hub.store.submit("short", "query-toy", QUESTION, "local", 2, None).await.unwrap();
         new.tick().await;
-        let [Told::Offer(short)] = new.told()[..] else { panic!("one offer expected") };
+        let [ReceivedFrame::Offer(short)] = new.take_frames()[..] else {
+            panic!("one offer expected")
+        };
         assert_ne!(long, short);
         (new, long, short)
     }
 
     /// Sets up a query that all agencies but the last have accepted, and submits a second one. No job trains.
-    async fn asked_twice() -> (Self, [u8; 32]) {
-        let (mut new, long, first) = Self::begun().await;
+    async fn with_two_queries() -> (Self, [u8; 32]) {
+        let (mut new, long, first) = Self::with_training_and_query().await;
         new.cancel("long").await;
-        assert_eq!(new.told(), [Told::End(long)]);
+        assert_eq!(new.take_frames(), [ReceivedFrame::End(long)]);
         for agency in 0..AGENCIES.len() - 1 {
             new.answer(agency, first, JobAnswer::Accepted).await;
         }
@@ -126,10 +132,12 @@ impl Scene {
 
     /// The last agency's data steward has yet to decide about the first query, and the next one is offered.
     async fn waiting() -> (Self, [u8; 32], [u8; 32]) {
-        let (mut new, first) = Self::asked_twice().await;
+        let (mut new, first) = Self::with_two_queries().await;
         new.refuse(AGENCIES.len() - 1, first, RefusalCode::NotApproved).await;
         new.tick().await;
-        let [Told::Offer(next)] = new.told()[..] else { panic!("one offer expected") };
+        let [ReceivedFrame::Offer(next)] = new.take_frames()[..] else {
+            panic!("one offer expected")
+        };
         assert_ne!(first, next);
         (new, first, next)
     }
@@ -143,7 +151,7 @@ impl Scene {
     async fn settle(&mut self) {
         let hub = &mut self.hub;
         loop {
-            let is_idle = hub.jobs.iter().all(jobs::Begun::is_idle);
+            let is_idle = hub.jobs.iter().all(jobs::RunningJob::is_idle);
             if let Ok(report) = hub.reports.1.try_recv() {
                 hub.on_report(report);
             } else if let Some(ended) = hub.tasks.try_join_next_with_id() {
@@ -178,7 +186,7 @@ impl Scene {
                 training_jobs: 2,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
-                book: None,
+                ledger: None,
             };
             let (frames, received) = frame_queue();
             let (agency, address) = (agency.to_owned(), "?".to_owned());
@@ -191,13 +199,15 @@ impl Scene {
     }
 
     /// Returns the frames received since the last call, which must be the same for all agencies.
-    fn told(&mut self) -> Vec<Told> {
+    fn take_frames(&mut self) -> Vec<ReceivedFrame> {
         let read = |received: &mut mpsc::Receiver<ToNode>| {
             let frames = std::iter::from_fn(|| received.try_recv().ok());
             let told = frames.filter_map(|frame| match frame {
-                ToNode::JobOffer(offer) => Some(Told::Offer(JobHash::of(&offer.manifest).0)),
-                ToNode::Secagg(secagg) => Some(Told::Keys(secagg.job)),
-                ToNode::JobEnd(end) => Some(Told::End(end.job)),
+                ToNode::JobOffer(offer) => {
+                    Some(ReceivedFrame::Offer(JobHash::from_canonical(&offer.manifest).0))
+                }
+                ToNode::Secagg(secagg) => Some(ReceivedFrame::Keys(secagg.job)),
+                ToNode::JobEnd(end) => Some(ReceivedFrame::End(end.job)),
                 _ => None,
             });
             told.collect::<Vec<_>>()
@@ -243,7 +253,7 @@ impl Scene {
             until: None,
         };
         let (text, signature) = statement.sign(&key(signer)).unwrap();
-        let source = Some(Signed { text: text.into_bytes(), signature });
+        let source = Some(SignedJson { text: text.into_bytes(), signature });
         self.reply(agency, JobReply { job, answer: JobAnswer::Accepted, source }).await;
     }
 
@@ -276,22 +286,22 @@ fn hub(store: Store, identity: &Arc<Identity>) -> Hub {
 
 #[tokio::test]
 async fn training_goes_on_when_the_question_is_over() {
-    let (mut scene, long, short) = Scene::begun().await;
+    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
     scene.all_accept(long).await;
-    assert_eq!(scene.told(), [], "it is the question's turn");
+    assert_eq!(scene.take_frames(), [], "it is the question's turn");
     scene.all_accept(short).await;
-    assert_eq!(scene.told(), [Told::Keys(short)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(short)]);
     scene.cancel("short").await;
-    assert_eq!(scene.told(), [Told::End(short), Told::Keys(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(short), ReceivedFrame::Keys(long)]);
     assert_eq!(scene.state("long").await.0, JobState::Training);
 }
 
 #[tokio::test]
 async fn what_agencies_say_with_their_acceptance_is_stored_before_the_first_round_if_it_holds() {
-    let (mut scene, long, short) = Scene::begun().await;
+    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
     scene.all_accept(short).await;
     scene.cancel("short").await;
-    scene.told();
+    scene.take_frames();
     for agency in 0..AGENCIES.len() - 1 {
         // The third agency signs with the first one's key, but its acceptance still counts.
         let signer = if agency == 2 { 0 } else { agency };
@@ -299,7 +309,7 @@ async fn what_agencies_say_with_their_acceptance_is_stored_before_the_first_roun
     }
     assert_eq!(scene.sources("long").await, [""; 0], "no step of its own for each");
     scene.accept_with(4, long, ("1", None), 4).await;
-    assert_eq!(scene.told(), [Told::Keys(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(long)]);
     assert_eq!(scene.sources("long").await, ["a", "b", "d", "e"]);
     assert_eq!(scene.sources("short").await, ["a", "b", "c", "d", "e"]);
 
@@ -316,15 +326,17 @@ async fn what_agencies_say_with_their_acceptance_is_stored_before_the_first_roun
 #[tokio::test]
 async fn a_job_of_a_study_has_nobody_in_it_of_whom_its_evidence_would_lack_a_word() {
     for signer in [None, Some(0)] {
-        let (mut scene, ..) = Scene::begun().await;
+        let (mut scene, ..) = HubFixture::with_training_and_query().await;
         scene.cancel("short").await;
         scene.cancel("long").await;
-        scene.told();
+        scene.take_frames();
         let question = format!("study = \"{}\"\n{QUESTION}", "77".repeat(32));
         let store = &scene.hub.store;
         store.submit("studied", "query-toy", &question, "local", 3, None).await.unwrap();
         scene.tick().await;
-        let [Told::Offer(job)] = scene.told()[..] else { panic!("one offer expected") };
+        let [ReceivedFrame::Offer(job)] = scene.take_frames()[..] else {
+            panic!("one offer expected")
+        };
         for agency in 0..AGENCIES.len() - 1 {
             scene.accept_with(agency, job, ("1", None), agency).await;
         }
@@ -335,7 +347,7 @@ async fn a_job_of_a_study_has_nobody_in_it_of_whom_its_evidence_would_lack_a_wor
                 scene.reply(4, JobReply { job, answer, source: None }).await;
             }
         }
-        assert_eq!(scene.told(), [Told::End(job)]);
+        assert_eq!(scene.take_frames(), [ReceivedFrame::End(job)]);
         let (state, reason) = scene.state("studied").await;
         let is_named = reason.starts_with("e refuses the job: unsupported: it has not signed");
         assert!(state == JobState::Failed && is_named, "{reason}");
@@ -344,7 +356,7 @@ async fn a_job_of_a_study_has_nobody_in_it_of_whom_its_evidence_would_lack_a_wor
 
 #[tokio::test]
 async fn a_card_that_comes_after_the_acceptance_is_stored_with_it() {
-    let (mut scene, long, _) = Scene::begun().await;
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
     let (card, signature) = published(&key(0), "a", "d");
     let hash = card_digest(&card);
     let dataset = DatasetName::new("d").unwrap();
@@ -362,41 +374,45 @@ async fn a_card_that_comes_after_the_acceptance_is_stored_with_it() {
 
 #[tokio::test]
 async fn a_question_that_waits_for_people_holds_up_nobody() {
-    let (mut scene, long, short) = Scene::begun().await;
+    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
     scene.all_accept(long).await;
     scene.refuse(2, short, RefusalCode::NotApproved).await;
-    assert_eq!(scene.told(), [Told::Keys(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(long)]);
     scene.all_accept(short).await;
-    assert_eq!(scene.told(), [], "its turn comes when the keys of the other are agreed on");
+    assert_eq!(scene.take_frames(), [], "its turn comes when the keys of the other are agreed on");
 }
 
 #[tokio::test]
 async fn a_question_that_waits_for_a_steward_makes_room_for_the_next_one_and_comes_back() {
-    let (mut scene, first, next) = Scene::waiting().await;
+    let (mut scene, first, next) = HubFixture::waiting().await;
     let said = scene.hub.store.job("short").await.unwrap().unwrap().progress;
     assert!(said.contains("not yet: e (not-approved)"), "{said}");
     scene.all_accept(next).await;
-    assert_eq!(scene.told(), [Told::Keys(next)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(next)]);
     // Approved while the other one is answered.
     scene.answer(4, first, JobAnswer::Accepted).await;
     scene.tick().await;
-    assert_eq!(scene.told(), [], "one at a time");
+    assert_eq!(scene.take_frames(), [], "one at a time");
     scene.cancel("next").await;
     scene.tick().await;
-    assert_eq!(scene.told(), [Told::End(next), Told::Keys(first)], "nobody is asked again");
+    assert_eq!(
+        scene.take_frames(),
+        [ReceivedFrame::End(next), ReceivedFrame::Keys(first)],
+        "nobody is asked again"
+    );
 }
 
 #[tokio::test]
 async fn a_question_that_waits_too_long_ends_with_the_reason() {
-    let (mut scene, first, next) = Scene::waiting().await;
+    let (mut scene, first, next) = HubFixture::waiting().await;
     scene.cancel("next").await;
     for _ in 0..3 {
         scene.tick().await;
     }
-    assert_eq!(scene.told(), [Told::End(next)], "no offer is repeated");
-    scene.hub.jobs[0].tell(Command::Later(Duration::from_secs(61)));
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(next)], "no offer is repeated");
+    scene.hub.jobs[0].send(Command::AdvanceClock(Duration::from_secs(61)));
     scene.tick().await;
-    assert_eq!(scene.told(), [Told::End(first)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(first)]);
     let (state, reason) = scene.state("short").await;
     let expected = "not every agency accepted in time; missing: e; not yet: e (not-approved)";
     assert_eq!((state, reason.as_str()), (JobState::Failed, expected));
@@ -408,52 +424,54 @@ async fn a_question_that_waits_too_long_ends_with_the_reason() {
 
 #[tokio::test]
 async fn an_agency_that_says_nothing_holds_up_one_question() {
-    let (mut scene, first) = Scene::asked_twice().await;
+    let (mut scene, first) = HubFixture::with_two_queries().await;
     scene.tick().await;
-    assert_eq!(scene.told(), [], "it has a moment");
+    assert_eq!(scene.take_frames(), [], "it has a moment");
     scene.hub.timeouts.step = 0;
     scene.tick().await;
-    let [Told::Offer(next)] = scene.told()[..] else { panic!("one offer expected") };
+    let [ReceivedFrame::Offer(next)] = scene.take_frames()[..] else {
+        panic!("one offer expected")
+    };
     assert_ne!(first, next);
 }
 
 #[tokio::test]
 async fn whoever_was_busy_with_a_question_is_asked_about_the_others_when_it_is_over() {
-    let (mut scene, first, next) = Scene::waiting().await;
+    let (mut scene, first, next) = HubFixture::waiting().await;
     scene.all_accept(next).await;
-    assert_eq!(scene.told(), [Told::Keys(next)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(next)]);
     for agency in 0..AGENCIES.len() {
         scene.refuse(agency, first, RefusalCode::Busy).await;
     }
     scene.cancel("next").await;
     scene.tick().await;
-    assert_eq!(scene.told(), [Told::End(next), Told::Offer(first)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(next), ReceivedFrame::Offer(first)]);
 }
 
 /// A busy node stays connected and does not report when it is free.
 #[tokio::test]
 async fn whoever_was_busy_is_asked_about_a_job_that_trains_again_without_a_new_session() {
-    let (mut scene, long, short) = Scene::begun().await;
+    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
-    assert_eq!(scene.told(), [Told::End(short)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(short)]);
     for agency in 0..AGENCIES.len() {
         scene.refuse(agency, long, RefusalCode::Busy).await;
     }
     scene.tick().await;
-    assert_eq!(scene.told(), [], "not with every tick");
-    scene.hub.busy_asked -= Duration::from_secs(61);
+    assert_eq!(scene.take_frames(), [], "not with every tick");
+    scene.hub.last_busy_retry -= Duration::from_secs(61);
     scene.tick().await;
-    assert_eq!(scene.told(), [Told::Offer(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(long)]);
     scene.all_accept(long).await;
-    assert_eq!(scene.told(), [Told::Keys(long)]);
-    scene.hub.busy_asked -= Duration::from_secs(61);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(long)]);
+    scene.hub.last_busy_retry -= Duration::from_secs(61);
     scene.tick().await;
-    assert_eq!(scene.told(), [], "nobody is busy any more");
+    assert_eq!(scene.take_frames(), [], "nobody is busy any more");
 }
 
 #[tokio::test]
 async fn a_restart_ends_the_question_and_not_the_training() {
-    let (mut scene, long, short) = Scene::begun().await;
+    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
     scene.all_accept(short).await;
     scene.hub = hub(scene.hub.store.clone(), &scene.identity);
     scene.tick().await;
@@ -462,55 +480,57 @@ async fn a_restart_ends_the_question_and_not_the_training() {
     assert_eq!(scene.state("long").await.0, JobState::Training);
     // The query's agencies are notified that it has ended.
     scene.connect(&[short]).await;
-    assert_eq!(scene.told(), [Told::End(short), Told::Offer(long)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::End(short), ReceivedFrame::Offer(long)]);
 }
 
 #[tokio::test]
 async fn questions_that_wait_for_a_steward_go_on_after_a_restart() {
-    let (mut scene, first, next) = Scene::waiting().await;
+    let (mut scene, first, next) = HubFixture::waiting().await;
     scene.hub = hub(scene.hub.store.clone(), &scene.identity);
     scene.tick().await;
     scene.connect(&[first, next]).await;
-    let told = scene.told();
-    assert!(told.len() == 2 && told.contains(&Told::Offer(first)), "{told:?}");
-    assert!(told.contains(&Told::Offer(next)), "{told:?}");
+    let told = scene.take_frames();
+    assert!(told.len() == 2 && told.contains(&ReceivedFrame::Offer(first)), "{told:?}");
+    assert!(told.contains(&ReceivedFrame::Offer(next)), "{told:?}");
     scene.refuse(4, next, RefusalCode::NotApproved).await;
     scene.all_accept(first).await;
     scene.tick().await;
-    assert_eq!(scene.told(), [Told::Keys(first)]);
+    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(first)]);
     assert_eq!(scene.state("next").await.0, JobState::Training);
 }
 
 /// Agencies refuse further queries as busy.
 #[tokio::test]
 async fn no_more_questions_wait_after_a_restart_than_before() {
-    let (mut scene, _, mut newest) = Scene::waiting().await;
-    for i in 1..MAX_WAITING_QUESTIONS {
+    let (mut scene, _, mut newest) = HubFixture::waiting().await;
+    for i in 1..MAX_WAITING_QUERIES {
         scene.refuse(4, newest, RefusalCode::NotApproved).await;
         let (store, id) = (&scene.hub.store, format!("question-{i}"));
         store.submit(&id, "query-toy", QUESTION, "local", 4, None).await.unwrap();
         scene.tick().await;
-        let [Told::Offer(next)] = scene.told()[..] else { panic!("one offer expected") };
+        let [ReceivedFrame::Offer(next)] = scene.take_frames()[..] else {
+            panic!("one offer expected")
+        };
         newest = next;
     }
     scene.refuse(4, newest, RefusalCode::NotApproved).await;
     scene.hub.store.submit("more", "query-toy", QUESTION, "local", 5, None).await.unwrap();
     scene.tick().await;
-    assert_eq!(scene.told(), []);
-    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUESTIONS + 1);
+    assert_eq!(scene.take_frames(), []);
+    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
     scene.hub = hub(scene.hub.store.clone(), &scene.identity);
     scene.tick().await;
-    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUESTIONS + 1);
+    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
 }
 
 /// Otherwise the agency refuses the job, which ends it for all agencies.
 #[tokio::test]
 async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
-    let (mut scene, ..) = Scene::begun().await;
+    let (mut scene, ..) = HubFixture::with_training_and_query().await;
     for job in ["long", "short"] {
         scene.cancel(job).await;
     }
-    scene.told();
+    scene.take_frames();
     let text = Study { dataset: "d".into(), ..study() }.to_canonical().unwrap();
     let hash = study_digest(text.as_bytes()).0;
     let stored =
@@ -536,37 +556,39 @@ async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
 /// A node may lack the memory or the budget for both.
 #[tokio::test]
 async fn a_job_waits_for_agencies_that_are_busy_with_an_older_one_however_long_that_takes() {
-    let (mut scene, long, _) = Scene::begun().await;
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
     scene.refuse(0, long, RefusalCode::NotApproved).await;
-    scene.told();
+    scene.take_frames();
     scene.hub.store.submit("second", "toy", JOB, "local", 3, None).await.unwrap();
     scene.tick().await;
-    let [Told::Offer(second)] = scene.told()[..] else { panic!("one offer expected") };
+    let [ReceivedFrame::Offer(second)] = scene.take_frames()[..] else {
+        panic!("one offer expected")
+    };
     for _ in 0..3 {
         for agency in 0..AGENCIES.len() {
             scene.refuse(agency, second, RefusalCode::Busy).await;
         }
-        scene.hub.jobs[1].tell(Command::Later(Duration::from_secs(40)));
-        scene.hub.busy_asked -= Duration::from_secs(61);
+        scene.hub.jobs[1].send(Command::AdvanceClock(Duration::from_secs(40)));
+        scene.hub.last_busy_retry -= Duration::from_secs(61);
         scene.tick().await;
-        assert_eq!(scene.told(), [Told::Offer(second)]);
+        assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(second)]);
     }
     assert_eq!(scene.state("second").await.0, JobState::Training);
 }
 
 #[tokio::test]
 async fn a_job_waits_until_its_estimated_memory_is_free() {
-    let (mut scene, long, _) = Scene::begun().await;
-    scene.hub.limits = Limits::of(None, std::num::NonZeroU64::new(1));
+    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
+    scene.hub.limits = Limits::new(None, std::num::NonZeroU64::new(1));
     scene.cancel("short").await;
     scene.refuse(0, long, RefusalCode::NotApproved).await;
-    scene.told();
+    scene.take_frames();
     let large = JOB.replace("hidden = []", "hidden = [512, 512]");
     scene.hub.store.submit("large", "toy", &large, "local", 3, None).await.unwrap();
     scene.tick().await;
     let (state, reason) = scene.state("large").await;
     assert!(state == JobState::Waiting && reason.contains("capacity.memory_mib"), "{reason}");
     scene.cancel("long").await;
-    assert!(matches!(scene.told()[..], [Told::End(_), Told::Offer(_)]));
+    assert!(matches!(scene.take_frames()[..], [ReceivedFrame::End(_), ReceivedFrame::Offer(_)]));
 }

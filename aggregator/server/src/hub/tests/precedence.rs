@@ -4,14 +4,16 @@ use super::*;
 
 /// Two training jobs are offered. The first agency has accepted the older one, the second the younger one, and each is busy
 /// for the other job.
-async fn crossed() -> (Scene, [u8; 32], [u8; 32]) {
-    let (mut scene, older, _) = Scene::begun().await;
+async fn crossed() -> (HubFixture, [u8; 32], [u8; 32]) {
+    let (mut scene, older, _) = HubFixture::with_training_and_query().await;
     scene.cancel("short").await;
     scene.refuse(4, older, RefusalCode::NotApproved).await;
-    scene.told();
+    scene.take_frames();
     scene.hub.store.submit("second", "toy", JOB, "local", 3, None).await.unwrap();
     scene.tick().await;
-    let [Told::Offer(younger)] = scene.told()[..] else { panic!("one offer expected") };
+    let [ReceivedFrame::Offer(younger)] = scene.take_frames()[..] else {
+        panic!("one offer expected")
+    };
     for (agency, (accepted, refused)) in
         [(older, younger), (younger, older)].into_iter().enumerate()
     {
@@ -22,10 +24,10 @@ async fn crossed() -> (Scene, [u8; 32], [u8; 32]) {
 }
 
 /// The jobs and ranks of the offers that an agency has got since the last look.
-fn offers(scene: &mut Scene, agency: usize) -> Vec<([u8; 32], Option<u64>)> {
+fn offers(scene: &mut HubFixture, agency: usize) -> Vec<([u8; 32], Option<u64>)> {
     let frames = std::iter::from_fn(|| scene.received[agency].try_recv().ok());
     let offer = |frame| match frame {
-        ToNode::JobOffer(offer) => Some((JobHash::of(&offer.manifest).0, offer.rank)),
+        ToNode::JobOffer(offer) => Some((JobHash::from_canonical(&offer.manifest).0, offer.rank)),
         _ => None,
     };
     frames.filter_map(offer).collect()

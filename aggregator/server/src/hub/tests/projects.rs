@@ -13,7 +13,7 @@ const PROJECT: &str = "name = \"cardio\"\ntitle = \"charter\"\npurpose = \"Find 
 /// The agency that is slow to join.
 const LAST: usize = AGENCIES.len() - 1;
 
-impl Scene {
+impl HubFixture {
     /// Titles of the studies that an agency has got since the last look, and "job" for each job.
     fn offers(&mut self, agency: usize) -> Vec<String> {
         let frames = std::iter::from_fn(|| self.received[agency].try_recv().ok());
@@ -50,7 +50,7 @@ impl Scene {
 
 #[tokio::test]
 async fn an_agency_gets_studies_and_jobs_of_a_project_only_while_it_is_in() {
-    let (mut scene, ..) = Scene::begun().await;
+    let (mut scene, ..) = HubFixture::with_training_and_query().await;
     for job in ["long", "short"] {
         scene.cancel(job).await;
     }

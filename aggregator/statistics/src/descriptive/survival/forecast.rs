@@ -41,10 +41,10 @@ pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report>
         .map(|(records, noisy, exact)| [format_count(*records), show(*noisy), show(*exact)]);
     let last_end = tidy(ends.last().copied().unwrap_or_default());
     let section = Section::new("Expected precision")
-        .say(format!("The curves have {} intervals up to {} = {last_end}.", ends.len(), survival.time))
-        .table(Table::of_numbers("Half-width of the band", headings).rows(rows))
-        .say("The widths are for a survival of 0.5 at the end, without earlier censoring. The first row divides all rows equally among the groups.")
-        .say(weight_note);
+        .paragraph(format!("The curves have {} intervals up to {} = {last_end}.", ends.len(), survival.time))
+        .table(Table::new_numeric("Half-width of the band", headings).rows(rows))
+        .paragraph("The widths are for a survival of 0.5 at the end, without earlier censoring. The first row divides all rows equally among the groups.")
+        .paragraph(weight_note);
     let objects: Vec<_> = widths
         .iter()
         .map(|(records, noisy, exact)| json!({"records": records, "half_width": noisy, "half_width_without_noise": exact}))

@@ -55,14 +55,14 @@ pub(crate) fn report(survival: &Survival, outcome: &Outcome) -> Result<Report> {
     let coverage =
         if context.is_exact { "sampling error" } else { "sampling error and privacy noise" };
     let section = Section::new("Survival")
-        .about(&survival.title())
+        .with_subject(&survival.title())
         .table(estimates.summary_table())
-        .say(estimates.test_sentence())
-        .say_all(describe_counts(survival.weight.as_deref(), context));
+        .paragraph(estimates.test_sentence())
+        .paragraphs(describe_counts(survival.weight.as_deref(), context));
     let over_time = Section::new("Survival over time")
         .table(estimates.time_table())
-        .say(format!("Intervals are pointwise and cover {coverage}."))
-        .say(if context.is_exact {
+        .paragraph(format!("Intervals are pointwise and cover {coverage}."))
+        .paragraph(if context.is_exact {
             ""
         } else {
             "Counts include noise. A curve ends where too few records are at risk for the noise."
@@ -165,7 +165,7 @@ impl<'a> Estimates<'a> {
             };
             [curve.name.label.clone(), count(curve.records), count(curve.events), median]
         });
-        Table::of_numbers(
+        Table::new_numeric(
             "Records, events and median survival",
             ["group", "n", "events", "median (95 % interval)"],
         )
@@ -186,7 +186,7 @@ impl<'a> Estimates<'a> {
                 }));
             }
         }
-        Table::of_numbers(
+        Table::new_numeric(
             "Survival over time",
             ["group", &self.survival.time, "at risk", "survival (95 % interval)"],
         )

@@ -54,13 +54,13 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
         })
     });
     let table = Table {
-        numbers: 2..3,
-        ..Table::of_words("Expected noise", ["column", "figure", "noise (95 %)"]).rows(shown)
+        numeric_columns: 2..3,
+        ..Table::new_text("Expected noise", ["column", "figure", "noise (95 %)"]).rows(shown)
     };
     let section = Section::new("Expected precision")
         .table(table)
-        .say(format!("This is for a group of {} records. In a group of half the size, means and percentages have twice the noise.", format_count(records)))
-        .say(weight_note);
+        .paragraph(format!("This is for a group of {} records. In a group of half the size, means and percentages have twice the noise.", format_count(records)))
+        .paragraph(weight_note);
     let objects = margins.iter().map(|(column, statistic, margin)| json!({"column": column, "statistic": statistic, "noise_half_width": margin}));
     let header = ["column", "statistic", "noise_half_width"].map(str::to_owned).to_vec();
     Ok(Report {

@@ -7,7 +7,7 @@ use serde_json::json;
 use tributary_analyses::descriptive::{Characteristic, Summary};
 use tributary_analyses::distributions::Z_95;
 use tributary_analyses::{Context, VariableKind};
-use tributary_render::{Section, Table, literal};
+use tributary_render::{Section, Table, escape_markdown};
 
 use super::difference::Difference;
 use super::table::{Block, Entry, Figures, Group};
@@ -29,13 +29,13 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
     let totals = Totals::decode(&summary.encoding(context)?, &outcome.sums)?;
     let figures = Figures::new(summary, context, &totals);
     let (rows, notes) = (formatted_rows(&figures), notes(summary, context, &figures));
-    let mut table = Table::of_words("Table 1", rows.first().cloned().unwrap_or_default())
+    let mut table = Table::new_text("Table 1", rows.first().cloned().unwrap_or_default())
         .rows(rows.iter().skip(1));
-    table.numbers = 2..table.headings.len();
+    table.numeric_columns = 2..table.headings.len();
     let markdown_notes: String =
-        notes.iter().map(|note| format!("\n{}\n", literal(note))).collect();
+        notes.iter().map(|note| format!("\n{}\n", escape_markdown(note))).collect();
     let mut markdown = table.markdown() + &markdown_notes;
-    let mut sections = vec![Section::new("Table 1").table(table).say_all(&notes)];
+    let mut sections = vec![Section::new("Table 1").table(table).paragraphs(&notes)];
 
     let differences = listed_differences(&figures);
     if pair_count(&figures) > 1 {
@@ -49,8 +49,8 @@ pub(crate) fn report(summary: &Summary, outcome: &Outcome) -> Result<Report> {
         });
         let headings = ["Characteristic", "Group", "Reference", "SMD (95 % CI)"];
         let table = Table {
-            numbers: 3..4,
-            ..Table::of_words("Standardised differences", headings).rows(pairs)
+            numeric_columns: 3..4,
+            ..Table::new_text("Standardised differences", headings).rows(pairs)
         };
         markdown += &format!("\n{}", table.markdown());
         sections.push(Section::new("Standardised differences").table(table));

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
-use tributary_daemon::machine::is_this_machine;
+use tributary_daemon::machine::is_loopback_host;
 use tributary_daemon::tls_trust::system_authorities_pem;
 use url::Url;
 
 /// The prefix of the connections' `application_name`. Each store appends its own identifier.
 pub(crate) const APPLICATION: &str = "tributary-aggregator";
 
-const FORM: &str =
+const ADDRESS_FORMAT: &str =
     "an address like postgres://USER@HOST:5432/DATABASE, with ?host=/FOLDER for a socket";
 
 /// A PostgreSQL database. Off this machine the connection is encrypted, and the server's certificate and name are
@@ -38,8 +38,8 @@ impl Server {
     /// # Errors
     /// With a message if the address is invalid.
     pub fn parse(address: &str) -> Result<Self, String> {
-        let urls = one_url_per_host(address).ok_or(FORM)?;
-        let url = urls.first().ok_or(FORM)?;
+        let urls = one_url_per_host(address).ok_or(ADDRESS_FORMAT)?;
+        let url = urls.first().ok_or(ADDRESS_FORMAT)?;
         if url.password().is_some() || url.query_pairs().any(|(key, _)| key == "password") {
             return Err("no password is allowed here, where backups and users would see it: put it in the file that password_file names".into());
         }
@@ -68,7 +68,7 @@ impl Server {
                 "sslrootcert" | "sslcert" | "sslkey" => return Err("`ca`, `client_cert` and `client_key` under [store] name the files for TLS".into()),
                 "target_session_attrs" if value == "read-write" || value == "primary" => {}
                 "target_session_attrs" => return Err("target_session_attrs must be read-write, or left out: the aggregator always needs the primary".into()),
-                _ => return Err(format!("{FORM}; user, sslmode and target_session_attrs are the other parameters")),
+                _ => return Err(format!("{ADDRESS_FORMAT}; user, sslmode and target_session_attrs are the other parameters")),
             }
         }
         let hosts = server.hosts.iter().map(|(host, _)| host);
@@ -76,7 +76,7 @@ impl Server {
         if !["postgres", "postgresql"].contains(&url.scheme())
             || hosts.chain([&server.user, &server.database]).any(is_malformed)
         {
-            return Err(FORM.into());
+            return Err(ADDRESS_FORMAT.into());
         }
         Ok(server)
     }
@@ -142,7 +142,7 @@ impl Server {
     }
 
     fn uses_tls(&self, host: &str) -> bool {
-        !host.starts_with('/') && (self.always_verified || !is_this_machine(host))
+        !host.starts_with('/') && (self.always_verified || !is_loopback_host(host))
     }
 }
 

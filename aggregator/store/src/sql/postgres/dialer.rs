@@ -9,11 +9,11 @@ use sqlx::Connection as _;
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use tokio::time::timeout;
 
-use super::{APPLICATION, CONNECT, Server, errors};
+use super::{APPLICATION, CONNECT_TIMEOUT, Server, errors};
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
-/// Connection timeout per host, so that an unresponsive one leaves time for the next within [`CONNECT`].
+/// Connection timeout per host, so that an unresponsive one leaves time for the next within [`CONNECT_TIMEOUT`].
 const CONNECT_TO_CANDIDATE: Duration = Duration::from_secs(4);
 
 /// Connects outside the pool, which would keep retrying and not report the cause.
@@ -47,7 +47,7 @@ impl Dialer {
         let candidates = candidates.map_err(|e| failed(FailureCause::Refused, e.to_string()))?;
         let mut candidates: Vec<_> = candidates.into_iter().enumerate().collect();
         candidates.rotate_left(self.last_host.load(Ordering::Relaxed));
-        let (mut worst, mut problems) = (FailureCause::Away, Vec::new());
+        let (mut worst, mut problems) = (FailureCause::Unreachable, Vec::new());
         for (index, options) in candidates {
             let (cause, problem) = match self.connect_to(&options).await {
                 Ok(connection) => {
@@ -59,7 +59,7 @@ impl Dialer {
             if !self.has_several_hosts() {
                 return Err(failed(cause, problem));
             }
-            worst = if cause == FailureCause::Away { worst } else { cause };
+            worst = if cause == FailureCause::Unreachable { worst } else { cause };
             problems.push(format!("{}:{}: {problem}", options.get_host(), options.get_port()));
         }
         Err(failed(worst, problems.join("; ")))
@@ -74,8 +74,8 @@ impl Dialer {
             }
             Ok(connection)
         };
-        let limit = if has_choice { CONNECT_TO_CANDIDATE } else { CONNECT };
-        timeout(limit, connecting).await.map_err(|_| errors::silent())?
+        let limit = if has_choice { CONNECT_TO_CANDIDATE } else { CONNECT_TIMEOUT };
+        timeout(limit, connecting).await.map_err(|_| errors::timeout_error())?
     }
 }
 

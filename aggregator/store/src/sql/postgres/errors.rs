@@ -9,11 +9,11 @@ use crate::model::StoreError;
 
 /// Converts an error, adding the database's name and the cause. The server's detail text is omitted, because it may
 /// quote a value.
-pub(super) fn named(database: &str, error: sqlx::Error) -> StoreError {
-    if let Some(said) = error.as_database_error()
-        && said.code().is_some_and(|code| code == "23505")
+pub(super) fn to_store_error(database: &str, error: sqlx::Error) -> StoreError {
+    if let Some(database_error) = error.as_database_error()
+        && database_error.code().is_some_and(|code| code == "23505")
     {
-        return StoreError::Duplicate(said.message().to_owned());
+        return StoreError::Duplicate(database_error.message().to_owned());
     }
     let (cause, error) = classify(&error);
     StoreError::Server { database: database.to_owned(), cause, error }
@@ -25,17 +25,17 @@ pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
         return (FailureCause::Refused, text);
     }
     match error {
-        sqlx::Error::Database(said) => {
-            let code = said.code().unwrap_or_default();
-            (cause(&code), format!("{} (SQLSTATE {code})", said.message()))
+        sqlx::Error::Database(database_error) => {
+            let code = database_error.code().unwrap_or_default();
+            (classify_sqlstate(&code), format!("{} (SQLSTATE {code})", database_error.message()))
         }
-        sqlx::Error::PoolTimedOut => (FailureCause::Away, silent_words().to_owned()),
+        sqlx::Error::PoolTimedOut => (FailureCause::Unreachable, timeout_message().to_owned()),
         // How rustls reports its other failures.
         sqlx::Error::Io(io) if io.kind() == io::ErrorKind::InvalidData => {
             (FailureCause::Refused, io.to_string())
         }
-        sqlx::Error::Io(io) => (FailureCause::Away, io.to_string()),
-        sqlx::Error::Protocol(_) => (FailureCause::Away, error.to_string()),
+        sqlx::Error::Io(io) => (FailureCause::Unreachable, io.to_string()),
+        sqlx::Error::Protocol(_) => (FailureCause::Unreachable, error.to_string()),
         sqlx::Error::Tls(_) | sqlx::Error::Configuration(_) => {
             (FailureCause::Refused, error.to_string())
         }
@@ -44,23 +44,23 @@ pub(super) fn classify(error: &sqlx::Error) -> (FailureCause, String) {
 }
 
 /// Returns the error for a server timeout.
-pub(super) fn silent() -> sqlx::Error {
-    sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, silent_words()))
+pub(super) fn timeout_error() -> sqlx::Error {
+    sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, timeout_message()))
 }
 
-fn silent_words() -> &'static str {
+fn timeout_message() -> &'static str {
     "the server does not answer"
 }
 
 /// Classifies an SQLSTATE code, following appendix A of the PostgreSQL manual.
-fn cause(code: &str) -> FailureCause {
+fn classify_sqlstate(code: &str) -> FailureCause {
     match (code, code.get(..2).unwrap_or_default()) {
         ("53100", _) => FailureCause::Full,
         ("25006", _) => FailureCause::ReadOnly,
         // Cancelled, a deadlock, a lock that is held, no memory or connection left.
         ("57014", _) | (_, "40" | "53" | "55") => FailureCause::Busy,
         // A transaction timeout, a connection failure, or a server that is stopping or starting.
-        ("25P03" | "25P04", _) | (_, "08" | "57") => FailureCause::Away,
+        ("25P03" | "25P04", _) | (_, "08" | "57") => FailureCause::Unreachable,
         // Rights, the password, no such database or schema.
         ("42501", _) | (_, "28" | "3D" | "3F") => FailureCause::Refused,
         (_, "58") => FailureCause::Failing,

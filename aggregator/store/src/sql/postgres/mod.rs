@@ -4,9 +4,9 @@
 //! out.
 
 mod address;
+mod connection_guard;
 mod dialer;
 mod errors;
-mod lent;
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,24 +21,24 @@ use tokio::time::timeout;
 
 pub(crate) use address::APPLICATION;
 pub use address::Server;
-pub(crate) use lent::Lent;
+pub(crate) use connection_guard::ConnectionGuard;
 
 use self::dialer::{Dialer, expect_writable};
-use super::{Answer, Statement, Value};
+use super::{Statement, StatementResult, Value};
 use crate::model::StoreError;
 
 /// Maximum connections per process, which limits how many jobs commit concurrently.
-const CONNECTIONS: u32 = 16;
+const MAX_CONNECTIONS: u32 = 16;
 
 /// Timeout for establishing a connection.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for a statement's response. It exceeds the lock timeout.
-const ANSWER: Duration = Duration::from_secs(60);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Begins a write transaction that commits durably regardless of the server's default, with timeouts that limit
 /// blocking.
-const WRITING: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
+const BEGIN_WRITE: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
     SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL lock_timeout = '45s';
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 
@@ -47,7 +47,7 @@ const WRITE_LOCK: &str = "SELECT pg_advisory_xact_lock(8390884927342928242)";
 
 /// Begins a read-only snapshot. The timeout is long because a reader may be copying to slow storage, and blocks only
 /// migrations.
-const READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
+const BEGIN_READ: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
     SET LOCAL idle_in_transaction_session_timeout = '10min'";
 
 /// The escape character for NUL, which PostgreSQL text cannot hold, and for itself.
@@ -78,18 +78,18 @@ impl Connections {
     /// Connects, and changes nothing.
     pub(crate) async fn open(server: &Server) -> Result<Self, StoreError> {
         let (name, dialer) = (Arc::<str>::from(server.to_string()), Dialer::new(server));
-        let failed = |error| errors::named(&name, error);
+        let failed = |error| errors::to_store_error(&name, error);
         let (mut first, options) = dialer.connect().await?;
         let encoding = sqlx::query_scalar("SELECT current_setting('server_encoding')");
         let encoding: String = encoding.fetch_one(&mut first).await.map_err(failed)?;
         first.close().await.map_err(failed)?;
         if encoding != "UTF8" {
             let problem = format!("its encoding is {encoding}; create one with ENCODING 'UTF8'");
-            return Err(StoreError::Unfit { database: name.to_string(), problem });
+            return Err(StoreError::Unsuitable { database: name.to_string(), problem });
         }
         let mut pool = PgPoolOptions::new()
-            .max_connections(CONNECTIONS)
-            .acquire_timeout(CONNECT)
+            .max_connections(MAX_CONNECTIONS)
+            .acquire_timeout(CONNECT_TIMEOUT)
             .idle_timeout(Duration::from_secs(60));
         if server.has_several_hosts() {
             // The primary may have become a standby.
@@ -106,9 +106,10 @@ impl Connections {
 
     /// Runs the migrations under the write lock.
     pub(crate) async fn migrate(&self, mut steps: Migrator) -> Result<(), StoreError> {
-        let failed = |error| errors::named(&self.name, error);
+        let failed = |error| errors::to_store_error(&self.name, error);
         let mut own = self.acquire().await?.detach();
-        let begin = format!("{WRITING}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
+        let begin =
+            format!("{BEGIN_WRITE}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
         let mut tx = own.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
         // The migrator's own lock would outlast a frozen process's transaction.
         steps.set_locking(false);
@@ -122,25 +123,26 @@ impl Connections {
         own.close().await.map_err(failed)
     }
 
-    pub(super) async fn begin(&self, how: Begin) -> Result<Lent, StoreError> {
+    pub(super) async fn begin(&self, how: Begin) -> Result<ConnectionGuard, StoreError> {
         let (turn, begin) = match how {
             Begin::Locked => {
-                let turn = timeout(ANSWER, self.turn.clone().lock_owned()).await;
-                let turn = turn.map_err(|_| errors::named(&self.name, errors::silent()))?;
-                (Some(turn), format!("{WRITING}; {WRITE_LOCK}"))
+                let turn = timeout(STATEMENT_TIMEOUT, self.turn.clone().lock_owned()).await;
+                let turn =
+                    turn.map_err(|_| errors::to_store_error(&self.name, errors::timeout_error()))?;
+                (Some(turn), format!("{BEGIN_WRITE}; {WRITE_LOCK}"))
             }
-            Begin::Rows => (None, WRITING.to_owned()),
-            Begin::Reading => (None, READING.to_owned()),
+            Begin::Rows => (None, BEGIN_WRITE.to_owned()),
+            Begin::Reading => (None, BEGIN_READ.to_owned()),
         };
-        let mut lent = self.lend().await?;
-        lent.begin(begin, turn).await?;
-        Ok(lent)
+        let mut connection = self.check_out().await?;
+        connection.begin(begin, turn).await?;
+        Ok(connection)
     }
 
     /// Runs a statement outside a transaction.
-    pub(super) async fn run(&self, statement: Statement) -> Result<Answer, StoreError> {
+    pub(super) async fn run(&self, statement: Statement) -> Result<StatementResult, StoreError> {
         if statement.text.trim_start().starts_with("SELECT") {
-            return self.lend().await?.run(statement).await;
+            return self.check_out().await?.run(statement).await;
         }
         let mut tx = self.begin(Begin::Locked).await?;
         let answer = tx.run(statement).await?;
@@ -153,15 +155,15 @@ impl Connections {
         let _ = timeout(Duration::from_secs(2), self.pool.close()).await;
     }
 
-    async fn lend(&self) -> Result<Lent, StoreError> {
-        Ok(Lent::new(self.acquire().await?, self.name.clone()))
+    async fn check_out(&self) -> Result<ConnectionGuard, StoreError> {
+        Ok(ConnectionGuard::new(self.acquire().await?, self.name.clone()))
     }
 
     async fn acquire(&self) -> Result<PoolConnection<Postgres>, StoreError> {
-        let failed = |error| errors::named(&self.name, error);
+        let failed = |error| errors::to_store_error(&self.name, error);
         let first = tokio::select! {
             connection = self.pool.acquire() => connection,
-            Some(error) = self.why_none() => return Err(error),
+            Some(error) = self.diagnose_connection() => return Err(error),
         };
         match first {
             Err(sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed) | Ok(_) => {
@@ -176,9 +178,9 @@ impl Connections {
     }
 
     /// Diagnoses a slow connection attempt. The pool would keep retrying and then time out without the cause.
-    async fn why_none(&self) -> Option<StoreError> {
+    async fn diagnose_connection(&self) -> Option<StoreError> {
         tokio::time::sleep(Duration::from_millis(500)).await;
-        if self.pool.size() < CONNECTIONS {
+        if self.pool.size() < MAX_CONNECTIONS {
             return self.renew_options().await.err();
         }
         // A full pool is either busy or waiting for an unreachable host. One caller at a time checks which.
@@ -195,7 +197,7 @@ impl Connections {
         let (connection, options) = self.dialer.connect().await?;
         self.pool.set_connect_options(options);
         // The connection has served its purpose, whether or not it closes in order.
-        let _ = timeout(CONNECT, connection.close()).await;
+        let _ = timeout(CONNECT_TIMEOUT, connection.close()).await;
         Ok(())
     }
 }

@@ -32,9 +32,9 @@ fn restart_with(postgres: &Postgres, files: &[(&str, &str)]) {
     for (name, text) in files {
         let path = postgres.path(&format!("data/{name}"));
         secret(&path, text);
-        Postgres::hand_over(&path).unwrap();
+        Postgres::chown_to_server_user(&path).unwrap();
     }
-    postgres.go_on().unwrap();
+    postgres.resume().unwrap();
 }
 
 fn secret(path: &Path, text: &str) {
@@ -161,13 +161,13 @@ async fn of_several_hosts_the_one_that_accepts_writes_is_used() {
     second.stop().unwrap();
     fs::remove_dir_all(second.path("data")).unwrap();
     first.back_up_as_standby(&second).unwrap();
-    second.go_on().unwrap();
+    second.resume().unwrap();
     let store = Store::connect(&both, dir.path(), &KEY).await.unwrap();
     store.put_token(&[1; 32], "nih", 100).await.unwrap();
 
     first.stop().unwrap();
     let error = store.put_token(&[2; 32], "va", 100).await.unwrap_err();
-    assert_eq!(error.failure_cause(), FailureCause::Away, "{error}");
+    assert_eq!(error.failure_cause(), FailureCause::Unreachable, "{error}");
     assert!(error.to_string().contains("read-only standby"), "{error}");
     second.sql("postgres", "SELECT pg_promote()").unwrap();
     store.put_token(&[2; 32], "va", 100).await.unwrap();

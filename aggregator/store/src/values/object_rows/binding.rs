@@ -47,7 +47,7 @@ impl Store {
                 None if self.intact_objects().await?.is_empty() => return Ok(None),
                 None => "an object store".to_owned(),
             };
-            return Err(self.unfit(format!(
+            return Err(self.unsuitable(format!(
                 "its models and sums are kept in {location}, but `objects` is not set. {REMEDY}"
             )));
         };
@@ -55,7 +55,9 @@ impl Store {
             Some(location) if location != objects.location() => self.examine(objects).await?,
             _ => match tokio::time::timeout(START_TIMEOUT, self.examine(objects)).await {
                 Ok(Err(error @ StoreError::Objects { .. })) => return Ok(Some(error.to_string())),
-                Err(_) => return Ok(Some(format!("{} does not answer", objects.place()))),
+                Err(_) => {
+                    return Ok(Some(format!("{} does not answer", objects.display_location())));
+                }
                 Ok(finding) => finding?,
             },
         };
@@ -103,13 +105,13 @@ impl Store {
     /// If another process uses the state, no store is configured although objects are named, or the store cannot be
     /// reached.
     pub async fn adopt_objects(&self) -> Result<(), StoreError> {
-        self.refuse_others().await?;
+        self.ensure_exclusive().await?;
         let unbind = query("DELETE FROM object_store");
         let Some(objects) = &self.objects else {
             if !self.intact_objects().await?.is_empty() {
                 let problem = "it has models and sums in an object store: set `objects` under [store] to the place that \
                      is to hold them, even an empty one. Nothing was changed";
-                return Err(self.unfit(problem.to_owned()));
+                return Err(self.unsuitable(problem.to_owned()));
             }
             return unbind.execute(&self.pool).await.map(drop);
         };
@@ -144,7 +146,7 @@ impl Store {
             let select = query_scalar::<String>("SELECT name FROM object_folder");
             folder = select.fetch_optional(&self.pool).await?;
         }
-        let objects = objects.map(|objects| objects.below(folder.unwrap_or_default()));
+        let objects = objects.map(|objects| objects.with_prefix(folder.unwrap_or_default()));
         Self { objects, ..self }.check_objects().await
     }
 
@@ -205,11 +207,11 @@ impl Store {
     ///
     /// # Errors
     /// If the file cannot be opened, and as [`Store::check_objects`].
-    pub async fn look_at_file(
+    pub async fn check_file_objects(
         path: &Path,
         objects: Option<Objects>,
     ) -> Result<Option<String>, StoreError> {
-        let store = Self::on_file(path).await?;
+        let store = Self::open_unchecked(path).await?;
         let checked = store.clone().inspect_objects(objects).await;
         store.close().await;
         checked
@@ -229,5 +231,5 @@ pub(crate) async fn new_binding(objects: &Objects) -> Result<(String, Query), St
 
 fn foreign(objects: &Objects, reason: &str) -> StoreError {
     let problem = format!("it does not belong to this state: {reason}. {REMEDY}");
-    StoreError::Objects { place: objects.place(), cause: FailureCause::Refused, problem }
+    StoreError::Objects { place: objects.display_location(), cause: FailureCause::Refused, problem }
 }

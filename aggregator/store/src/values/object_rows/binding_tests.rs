@@ -17,7 +17,7 @@ fn sum(round: u32) -> Commit {
 }
 
 fn file(store: &Store, round: u8) -> PathBuf {
-    Path::new(&store.objects_place().unwrap()).join(hex::encode(name_of(&[round])))
+    Path::new(&store.objects_location().unwrap()).join(hex::encode(object_name(&[round])))
 }
 
 /// A state with the sums of two rounds in the folder `right`.

@@ -65,7 +65,7 @@ async fn nothing_is_written_that_a_deletion_may_still_hit_and_other_steps_go_on(
                 assert!(error.failure_cause().is_temporary());
             };
             let due = query("INSERT INTO unnamed_object (sha256, since) VALUES ($1, 0)");
-            due.bind(name_of(&[byte])).execute(&store.pool).await.unwrap();
+            due.bind(object_name(&[byte])).execute(&store.pool).await.unwrap();
             let meanwhile = async {
                 let answer = deletions.recv().await.unwrap();
                 waits().await;

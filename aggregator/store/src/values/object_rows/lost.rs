@@ -4,7 +4,7 @@ use super::Object;
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
-use crate::sql::{Query, each, query};
+use crate::sql::{Query, map_rows, query};
 use crate::values::objects::{CHANGED, MISSING, Objects};
 
 /// An SQL condition on `object`: the object is not recorded as lost.
@@ -43,7 +43,7 @@ impl Store {
              WHERE object.sha256 = lost_object.sha256 ORDER BY job, length(what), what, number",
         );
         let rows = select.fetch_all(&self.pool).await?;
-        each(&rows, |(job, what, name, is_changed): (_, String, Vec<u8>, _)| {
+        map_rows(&rows, |(job, what, name, is_changed): (_, String, Vec<u8>, _)| {
             let round = what.split_once(' ').and_then(|(_, round)| round.parse().ok());
             Ok(LostObject { job, round, name: hex::encode(name), is_changed })
         })
@@ -116,8 +116,9 @@ impl Store {
                 StoreError::Objects {
                     place: "of this state".to_owned(),
                     cause: FailureCause::Refused,
-                    problem: "models and sums are stored there, and `objects` under [store] names none"
-                        .to_owned(),
+                    problem:
+                        "models and sums are stored there, and `objects` under [store] names none"
+                            .to_owned(),
                 }
             });
         };

@@ -13,21 +13,22 @@ use std::time::{Duration, SystemTime};
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
-use crate::sql::{Query, Row, Transaction, array, each, query, query_scalar};
-use crate::values::objects::{Name, Objects, name_of, new_folder_name};
+use crate::sql::{Query, Row, Transaction, array, map_rows, query, query_scalar};
+use crate::values::objects::{Name, Objects, new_folder_name, object_name};
 use crate::values::piecewise::{self, PiecewiseValue};
 
 /// Retention time of an unreferenced object.
-const UNNAMED: Duration = Duration::from_secs(24 * 3600);
+const UNREFERENCED_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 /// How long a deletion without an answer may still arrive. A request to a bucket is given up after two minutes.
-const DELETION: Duration = Duration::from_secs(3600);
+const MAX_DELETION_DELAY: Duration = Duration::from_secs(3600);
 
 /// Objects that are looked up, or marked, at a time.
 const BATCH: usize = 256;
 
 /// An SQL condition on `unnamed_object`: the object is referenced.
-const NAMED: &str = "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_object.sha256)";
+const IS_REFERENCED: &str =
+    "EXISTS (SELECT 1 FROM object WHERE object.sha256 = unnamed_object.sha256)";
 
 /// A piece of a value in the object store.
 #[derive(Debug, Clone, Copy)]
@@ -52,14 +53,14 @@ impl Store {
                 "INSERT INTO object_folder (one, name) VALUES (1, $1) ON CONFLICT DO NOTHING";
             query(insert).bind(new_folder_name()?).execute(&self.pool).await?;
         }
-        let objects = Some(objects.below(known().fetch_one(&self.pool).await?));
+        let objects = Some(objects.with_prefix(known().fetch_one(&self.pool).await?));
         Ok(Self { objects, ..self })
     }
 
     /// Returns the object store's location for display, or `None` if all values are in the database.
     #[must_use]
-    pub fn objects_place(&self) -> Option<String> {
-        self.objects.as_ref().map(Objects::place)
+    pub fn objects_location(&self) -> Option<String> {
+        self.objects.as_ref().map(Objects::display_location)
     }
 
     /// Records missing objects, marks unreferenced ones, and deletes those marked more than a day ago. Returns the
@@ -70,26 +71,28 @@ impl Store {
     pub async fn sweep_objects(&self) -> Result<u64, StoreError> {
         let Some(objects) = &self.objects else { return Ok(0) };
         self.bind_objects().await?;
-        query(format!("DELETE FROM unnamed_object WHERE {NAMED}")).execute(&self.pool).await?;
+        query(format!("DELETE FROM unnamed_object WHERE {IS_REFERENCED}"))
+            .execute(&self.pool)
+            .await?;
         let unneeded = "DELETE FROM lost_object
              WHERE NOT EXISTS (SELECT 1 FROM object WHERE object.sha256 = lost_object.sha256)";
         query(unneeded).execute(&self.pool).await?;
         for found in self.record_missing(objects).await?.chunks(BATCH) {
-            self.mark_unnamed(found).await?;
+            self.mark_unreferenced(found).await?;
         }
-        let before = self.clock().await? - UNNAMED.as_millis() as i64;
+        let before = self.clock().await? - UNREFERENCED_RETENTION.as_millis() as i64;
         let due = query_scalar::<Vec<u8>>("SELECT sha256 FROM unnamed_object WHERE since < $1");
         let mut deleted = 0;
         for name in due.bind(before).fetch_all(&self.pool).await? {
             let name: Name = array(name, "unnamed_object.sha256")?;
-            deleted += u64::from(self.delete_unnamed(objects, &name, before).await?);
+            deleted += u64::from(self.delete_unreferenced(objects, &name, before).await?);
         }
         Ok(deleted)
     }
 
     /// Returns the maximum object size in bytes. Objects are larger than pieces, because requests cost more than rows.
     pub(crate) fn object_size(&self) -> usize {
-        8 * self.piece
+        8 * self.piece_size
     }
 
     /// Writes a value as objects, one at a time; `None` where there is no object store.
@@ -102,7 +105,7 @@ impl Store {
         let mut written = Vec::new();
         for first in (0..value.size()).step_by(self.object_size()) {
             let bytes = piecewise::read(value, first, self.object_size())?;
-            let object = Object::of(&bytes);
+            let object = Object::from_bytes(&bytes);
             self.unmark(objects, &object.name).await?;
             objects.put(&object.name, bytes).await?;
             written.push(object);
@@ -111,9 +114,9 @@ impl Store {
     }
 
     /// Rejects a step whose upload `began` so long ago, as in a frozen process, that its objects may have been swept.
-    pub(crate) fn still_there(&self, began: SystemTime) -> Result<(), StoreError> {
+    pub(crate) fn check_upload_age(&self, began: SystemTime) -> Result<(), StoreError> {
         match &self.objects {
-            Some(objects) if began.elapsed().is_ok_and(|age| age > UNNAMED / 2) => {
+            Some(objects) if began.elapsed().is_ok_and(|age| age > UNREFERENCED_RETENTION / 2) => {
                 Err(too_slow(objects, "writing a round"))
             }
             _ => Ok(()),
@@ -122,7 +125,7 @@ impl Store {
 
     /// Deletes an object if its mark is older than `before`, and returns whether it did. No transaction is open during
     /// the request.
-    async fn delete_unnamed(
+    async fn delete_unreferenced(
         &self,
         objects: &Objects,
         name: &Name,
@@ -131,12 +134,12 @@ impl Store {
         let (began, clock, is_free) = (SystemTime::now(), self.pool.clock(), self.no_deletion());
         let take = format!(
             "UPDATE unnamed_object SET deleting_since = {clock}
-             WHERE sha256 = $1 AND since < $2 AND {is_free} AND NOT {NAMED} RETURNING deleting_since"
+             WHERE sha256 = $1 AND since < $2 AND {is_free} AND NOT {IS_REFERENCED} RETURNING deleting_since"
         );
         let taken = query_scalar::<i64>(take).bind(name).bind(before).fetch_optional(&self.pool);
         let Some(taken) = taken.await? else { return Ok(false) };
         // This process was suspended, and writers may soon stop waiting for the deletion.
-        if began.elapsed().is_ok_and(|age| age > DELETION / 2) {
+        if began.elapsed().is_ok_and(|age| age > MAX_DELETION_DELAY / 2) {
             return Err(too_slow(objects, "deleting an object"));
         }
         let done = objects.delete(name).await;
@@ -153,7 +156,7 @@ impl Store {
 
     /// Returns an SQL condition on `unnamed_object`: no deletion is in flight.
     fn no_deletion(&self) -> String {
-        let (clock, bound) = (self.pool.clock(), DELETION.as_millis());
+        let (clock, bound) = (self.pool.clock(), MAX_DELETION_DELAY.as_millis());
         format!("(deleting_since IS NULL OR deleting_since < {clock} - {bound})")
     }
 
@@ -174,11 +177,15 @@ impl Store {
             "object {} is being deleted; it is written again once that is answered, or in an hour",
             hex::encode(name)
         );
-        Err(StoreError::Objects { place: objects.place(), cause: FailureCause::Busy, problem })
+        Err(StoreError::Objects {
+            place: objects.display_location(),
+            cause: FailureCause::Busy,
+            problem,
+        })
     }
 
     /// Marks the unreferenced objects in `found`, which must be sorted.
-    async fn mark_unnamed(&self, found: &[Name]) -> Result<(), StoreError> {
+    async fn mark_unreferenced(&self, found: &[Name]) -> Result<(), StoreError> {
         let known = query_scalar::<Vec<u8>>(
             "SELECT sha256 FROM object WHERE sha256 BETWEEN $1 AND $2
              UNION SELECT sha256 FROM unnamed_object WHERE sha256 BETWEEN $1 AND $2 ORDER BY 1",
@@ -206,8 +213,8 @@ impl Object {
         "SELECT object.sha256, size, number, lost_object.sha256 IS NOT NULL
          FROM object LEFT JOIN lost_object ON lost_object.sha256 = object.sha256";
 
-    pub(crate) fn of(bytes: &[u8]) -> Self {
-        Self { name: name_of(bytes), size: bytes.len() as u64, number: 0, is_lost: false }
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
+        Self { name: object_name(bytes), size: bytes.len() as u64, number: 0, is_lost: false }
     }
 
     /// The statement that makes it a piece of a value.
@@ -240,7 +247,7 @@ impl Object {
     }
 
     pub(crate) fn from_rows(rows: &[Row]) -> Result<Vec<Self>, StoreError> {
-        each(rows, |(name, size, number, is_lost)| {
+        map_rows(rows, |(name, size, number, is_lost)| {
             Ok(Self { name: array(name, "object.sha256")?, size, number, is_lost })
         })
     }
@@ -248,7 +255,11 @@ impl Object {
 
 fn too_slow(objects: &Objects, what: &str) -> StoreError {
     let problem = format!("{what} has taken too long; it will be retried");
-    StoreError::Objects { place: objects.place(), cause: FailureCause::Away, problem }
+    StoreError::Objects {
+        place: objects.display_location(),
+        cause: FailureCause::Unreachable,
+        problem,
+    }
 }
 
 #[cfg(test)]

@@ -18,13 +18,13 @@ fn step(round: u32, state: &[u8]) -> Commit {
 async fn in_folder(store: Store) -> (Store, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let objects = Objects::folder(dir.path().join("objects"));
-    let store = Store { piece: 1, ..store }.with_objects(objects).await.unwrap();
+    let store = Store { piece_size: 1, ..store }.with_objects(objects).await.unwrap();
     store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
     (store, dir)
 }
 
 fn file(store: &Store, bytes: &[u8]) -> PathBuf {
-    PathBuf::from(store.objects_place().unwrap()).join(hex::encode(name_of(bytes)))
+    PathBuf::from(store.objects_location().unwrap()).join(hex::encode(object_name(bytes)))
 }
 
 async fn a_day_passes(store: &Store) {
@@ -37,7 +37,7 @@ async fn values_as_objects_pass_the_conformance_suite() {
     on_both(async |store| {
         let dir = tempfile::tempdir().unwrap();
         let objects = Objects::folder(dir.path().to_owned());
-        let store = Store { piece: 1, ..store }.with_objects(objects).await.unwrap();
+        let store = Store { piece_size: 1, ..store }.with_objects(objects).await.unwrap();
         conformance::suite(&store).await;
         let inside = "SELECT (SELECT count(*) FROM piece) + (SELECT max(length(bytes)) FROM state)";
         assert_eq!(query_scalar::<i64>(inside).fetch_one(&store.pool).await.unwrap(), 0);
@@ -87,7 +87,8 @@ async fn a_step_whose_objects_cannot_be_written_changes_nothing() {
         let error = store.commit("j", &step(1, b"new")).await.unwrap_err();
         assert!(error.failure_cause().is_temporary(), "{error}");
         assert_eq!(store.state("j").await.unwrap(), None);
-        let frozen = store.still_there(SystemTime::now() - UNNAMED).unwrap_err();
+        let frozen =
+            store.check_upload_age(SystemTime::now() - UNREFERENCED_RETENTION).unwrap_err();
         assert!(frozen.failure_cause().is_temporary());
     })
     .await;
@@ -138,7 +139,7 @@ async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
     let objects = bucket("s3://tributary/a/prefix", S3::SECRET).unwrap();
     objects.probe().await.unwrap();
     on_both(async |store| {
-        let store = Store { piece: 1, ..store }.with_objects(objects.clone()).await.unwrap();
+        let store = Store { piece_size: 1, ..store }.with_objects(objects.clone()).await.unwrap();
         conformance::suite(&store).await;
         let own = store.objects.as_ref().unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 0);
@@ -147,10 +148,11 @@ async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
         let named = query_scalar::<Vec<u8>>("SELECT DISTINCT sha256 FROM object ORDER BY 1");
         assert_eq!(named.fetch_all(&store.pool).await.unwrap(), own.list().await.unwrap());
 
-        let (store, large) = (Store { piece: piecewise::PIECE, ..store.clone() }, vec![5; 5 << 20]);
+        let (store, large) =
+            (Store { piece_size: piecewise::MAX_PIECE_BYTES, ..store.clone() }, vec![5; 5 << 20]);
         store.commit("b", &step(9, &large)).await.unwrap();
         assert!(store.state("b").await.unwrap().unwrap().bytes == large);
-        let first = name_of(&large[..store.object_size()]);
+        let first = object_name(&large[..store.object_size()]);
         own.put(&first, b"other".to_vec()).await.unwrap();
         assert!(store.state("b").await.unwrap_err().to_string().contains("was changed"));
         own.delete(&first).await.unwrap();
@@ -163,5 +165,5 @@ async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
     assert!(bucket("s3://", "x").is_err() && bucket("s3://tributary", "").is_err());
     server.stop();
     let away = objects.probe().await.unwrap_err();
-    assert_eq!(away.failure_cause(), FailureCause::Away, "{away}");
+    assert_eq!(away.failure_cause(), FailureCause::Unreachable, "{away}");
 }

@@ -5,13 +5,13 @@ use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tributary_files::{if_there, sync_folder};
+use tributary_files::{if_exists, sync_folder};
 
-use super::{Failure, Name, parsed};
+use super::{Failure, Name, parse_name};
 use crate::failure_cause::FailureCause;
 
 /// Age after which a partially written file is assumed to be left by a killed process.
-const ABANDONED: Duration = Duration::from_secs(24 * 3600);
+const ABANDONED_FILE_AGE: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Clone)]
 pub(super) struct Folder(pub(super) PathBuf);
@@ -28,7 +28,7 @@ impl Folder {
     }
 
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
-        self.with(key, move |file| {
+        self.run_blocking(key, move |file| {
             let folder = file.parent().unwrap_or(file);
             create(folder)?;
             tributary_files::replace(file, &bytes, Some(0o600))?;
@@ -39,8 +39,8 @@ impl Folder {
 
     /// Reads an object, up to `size + 1` bytes.
     pub(super) async fn read(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, Failure> {
-        self.with(key, move |file| {
-            let Some(file) = if_there(File::open(file))? else { return Ok(None) };
+        self.run_blocking(key, move |file| {
+            let Some(file) = if_exists(File::open(file))? else { return Ok(None) };
             let mut bytes = Vec::new();
             file.take(size.saturating_add(1)).read_to_end(&mut bytes)?;
             Ok(Some(bytes))
@@ -49,20 +49,23 @@ impl Folder {
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), Failure> {
-        self.with(key, |file| if_there(fs::remove_file(file)).map(drop)).await
+        self.run_blocking(key, |file| if_exists(fs::remove_file(file)).map(drop)).await
     }
 
     /// Lists the objects, and deletes abandoned temporary files.
-    pub(super) async fn list(&self, below: &str) -> Result<Vec<Name>, Failure> {
-        self.with(below, |folder| {
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<Name>, Failure> {
+        self.run_blocking(prefix, |folder| {
             let mut names = Vec::new();
-            for entry in if_there(fs::read_dir(folder))?.into_iter().flatten() {
+            for entry in if_exists(fs::read_dir(folder))?.into_iter().flatten() {
                 let entry = entry?;
                 let name = entry.file_name().to_string_lossy().into_owned();
-                names.extend(parsed(&name));
+                names.extend(parse_name(&name));
                 let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
-                if name.starts_with('.') && name.ends_with(".tmp") && age() > Some(ABANDONED) {
-                    if_there(fs::remove_file(entry.path()))?;
+                if name.starts_with('.')
+                    && name.ends_with(".tmp")
+                    && age() > Some(ABANDONED_FILE_AGE)
+                {
+                    if_exists(fs::remove_file(entry.path()))?;
                 }
             }
             Ok(names)
@@ -71,7 +74,7 @@ impl Folder {
     }
 
     /// Runs a file operation on a blocking thread, because the folder may be a network share.
-    async fn with<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         key: &str,
         act: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,

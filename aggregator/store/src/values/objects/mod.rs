@@ -32,9 +32,9 @@ const MARKER_TEXT: &str = "This folder belongs to the state of a Tributary aggre
 #[derive(Debug, Clone)]
 pub struct Objects {
     /// The bucket's address or the folder's path, for display.
-    place: String,
+    address: String,
     /// The key prefix of this state's objects.
-    below: String,
+    prefix: String,
     kind: Kind,
     /// The state's marker, once this process has found it there.
     marker: Arc<OnceLock<String>>,
@@ -78,17 +78,17 @@ impl Objects {
     /// # Errors
     /// From the first operation that fails.
     pub async fn probe(&self) -> Result<(), StoreError> {
-        let probe = self.clone().below("probe".to_owned());
+        let probe = self.clone().with_prefix("probe".to_owned());
         let bytes = new_folder_name()?.into_bytes();
-        let (name, size) = (name_of(&bytes), bytes.len());
+        let (name, size) = (object_name(&bytes), bytes.len());
         probe.put(&name, bytes).await?;
         probe.read(&name, size as u64).await?;
         probe.list().await?;
         probe.delete(&name).await
     }
 
-    pub(crate) fn below(self, below: String) -> Self {
-        Self { below, marker: Arc::default(), ..self }
+    pub(crate) fn with_prefix(self, prefix: String) -> Self {
+        Self { prefix, marker: Arc::default(), ..self }
     }
 
     /// The bucket's address or the folder's real path, which is the same however the setting spells it.
@@ -96,7 +96,7 @@ impl Objects {
     pub fn location(&self) -> String {
         match &self.kind {
             Kind::Folder(folder) => folder.real_path().display().to_string(),
-            Kind::Bucket(_) | Kind::Unusable(_) => self.place.trim_end_matches('/').to_owned(),
+            Kind::Bucket(_) | Kind::Unusable(_) => self.address.trim_end_matches('/').to_owned(),
         }
     }
 
@@ -125,15 +125,15 @@ impl Objects {
                      permanently lost, stop the service and run `aggregator store adopt`",
                     self.marker_key(marker)
                 );
-                Err(self.named((FailureCause::Away, problem)))
+                Err(self.store_error((FailureCause::Unreachable, problem)))
             }
             _ => Ok(()),
         }
     }
 
     /// Returns the location of this state's objects, for display.
-    pub(crate) fn place(&self) -> String {
-        format!("{}/{}", self.place, self.below)
+    pub(crate) fn display_location(&self) -> String {
+        format!("{}/{}", self.address, self.prefix)
     }
 
     /// Writes an object durably. An existing object is overwritten, which repairs it.
@@ -151,18 +151,18 @@ impl Objects {
             Kind::Bucket(bucket) => bucket.put(key, bytes).await,
             Kind::Unusable(why) => Err(refused(why)),
         };
-        done.map_err(|failure| self.named(failure))
+        done.map_err(|failure| self.store_error(failure))
     }
 
     /// Reads an object and verifies its hash.
     pub(crate) async fn read(&self, name: &Name, size: u64) -> Result<Vec<u8>, StoreError> {
         let key = self.key(name);
         let fault = match self.fetch(&key, size).await? {
-            Some(bytes) if name_of(&bytes) == *name => return Ok(bytes),
+            Some(bytes) if object_name(&bytes) == *name => return Ok(bytes),
             Some(_) => CHANGED,
             None => MISSING,
         };
-        Err(StoreError::BadObject { object: format!("{}/{key}", self.place), fault })
+        Err(StoreError::BadObject { object: format!("{}/{key}", self.address), fault })
     }
 
     async fn fetch(&self, key: &str, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
@@ -171,7 +171,7 @@ impl Objects {
             Kind::Bucket(bucket) => bucket.read(key).await,
             Kind::Unusable(why) => Err(refused(why)),
         };
-        found.map_err(|failure| self.named(failure))
+        found.map_err(|failure| self.store_error(failure))
     }
 
     /// Deletes an object. A missing object is not an error.
@@ -182,39 +182,39 @@ impl Objects {
             Kind::Bucket(bucket) => bucket.delete(&key).await,
             Kind::Unusable(why) => Err(refused(why)),
         };
-        done.map_err(|failure| self.named(failure))
+        done.map_err(|failure| self.store_error(failure))
     }
 
     /// Returns the sorted names of this state's objects, ignoring other files.
     pub(crate) async fn list(&self) -> Result<Vec<Name>, StoreError> {
         let found = match &self.kind {
-            Kind::Folder(folder) => folder.list(&self.below).await,
-            Kind::Bucket(bucket) => bucket.list(&self.below).await,
+            Kind::Folder(folder) => folder.list(&self.prefix).await,
+            Kind::Bucket(bucket) => bucket.list(&self.prefix).await,
             Kind::Unusable(why) => Err(refused(why)),
         };
-        let mut names = found.map_err(|failure| self.named(failure))?;
+        let mut names = found.map_err(|failure| self.store_error(failure))?;
         names.sort_unstable();
         Ok(names)
     }
 
     fn new(place: String, kind: Kind) -> Self {
-        Self { place, below: String::new(), kind, marker: Arc::default() }
+        Self { address: place, prefix: String::new(), kind, marker: Arc::default() }
     }
 
     fn key(&self, name: &Name) -> String {
-        format!("{}/{}", self.below, hex::encode(name))
+        format!("{}/{}", self.prefix, hex::encode(name))
     }
 
     fn marker_key(&self, marker: &str) -> String {
-        format!("{}/marker-{marker}", self.below)
+        format!("{}/marker-{marker}", self.prefix)
     }
 
-    fn named(&self, (cause, problem): Failure) -> StoreError {
-        StoreError::Objects { place: self.place.clone(), cause, problem }
+    fn store_error(&self, (cause, problem): Failure) -> StoreError {
+        StoreError::Objects { place: self.address.clone(), cause, problem }
     }
 }
 
-pub(crate) fn name_of(bytes: &[u8]) -> Name {
+pub(crate) fn object_name(bytes: &[u8]) -> Name {
     let mut name = Name::default();
     name.copy_from_slice(digest(&SHA256, bytes).as_ref());
     name
@@ -229,7 +229,7 @@ pub(crate) fn new_folder_name() -> Result<String, StoreError> {
 }
 
 /// Parses an object name from a file name or key suffix.
-fn parsed(text: &str) -> Option<Name> {
+fn parse_name(text: &str) -> Option<Name> {
     hex::decode(text).ok()?.try_into().ok()
 }
 

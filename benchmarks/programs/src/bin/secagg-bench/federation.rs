@@ -13,11 +13,11 @@ use tributary_secagg::{
 };
 
 /// Minimum number of survivors, if the cohort is at least that large.
-pub const FLOOR: u16 = 5;
+pub const MIN_SURVIVORS: u16 = 5;
 
 /// The number of nodes and the shape of their vectors.
 #[derive(Debug, Clone, Args, Serialize, Deserialize)]
-pub struct Size {
+pub struct RoundSize {
     /// Number of nodes.
     #[arg(long)]
     pub nodes: u16,
@@ -33,7 +33,7 @@ pub struct Size {
 #[derive(Debug, Clone)]
 pub struct Federation {
     /// Number of nodes, vector length and lane width.
-    pub size: Size,
+    pub size: RoundSize,
     /// The parties' public keys and the thresholds.
     pub roster: Arc<Roster>,
     seed: Digest,
@@ -45,9 +45,11 @@ impl Federation {
     ///
     /// # Errors
     /// If there are no such thresholds.
-    pub fn new(size: &Size, gamma: f64, delta: f64, seed: Digest) -> Result<Self> {
-        let thresholds = Thresholds::solve(size.nodes, gamma, delta, FLOOR.min(size.nodes))
-            .with_context(|| format!("no valid thresholds exist for {} nodes with these settings", size.nodes))?;
+    pub fn new(size: &RoundSize, gamma: f64, delta: f64, seed: Digest) -> Result<Self> {
+        let thresholds = Thresholds::solve(size.nodes, gamma, delta, MIN_SURVIVORS.min(size.nodes))
+            .with_context(|| {
+                format!("no valid thresholds exist for {} nodes with these settings", size.nodes)
+            })?;
         let key = |number| identity(&seed, number).map(|identity| identity.verifying_key());
         let members = (0..size.nodes).map(key).collect::<Result<_>>()?;
         let roster =

@@ -51,12 +51,12 @@ pub fn run(args: &NodeArgs) -> Result<()> {
     let mut rng = SecretRng::from_os()?;
     let mut times = Vec::new();
     for repetition in 0..=REPETITIONS {
-        let found = once(&values, bits, &masks, &mut rng);
+        let found = time_steps(&values, bits, &masks, &mut rng);
         if repetition > 0 {
             times.push(found);
         }
     }
-    let of = |pick: &dyn Fn(&Times) -> f64| -> f64 {
+    let median_of = |pick: &dyn Fn(&Times) -> f64| -> f64 {
         output::median(&times.iter().map(pick).collect::<Vec<_>>())
     };
     output::print(&json!({
@@ -66,19 +66,24 @@ pub fn run(args: &NodeArgs) -> Result<()> {
         "self_mask": true,
         "bits": args.bits,
         "threads": 1,
-        "quantise_s": of(&|t| t.quantise),
-        "mask_s": of(&|t| t.mask),
-        "hash_s": of(&|t| t.hash),
+        "quantise_s": median_of(&|t| t.quantise),
+        "mask_s": median_of(&|t| t.mask),
+        "hash_s": median_of(&|t| t.hash),
         "hash_is": "pack+sha256",
-        "total_s": of(&|t| t.quantise + t.mask),
+        "total_s": median_of(&|t| t.quantise + t.mask),
         "total_is": "quantise+mask",
-        "with_hash_s": of(&|t| t.quantise + t.mask + t.hash),
+        "with_hash_s": median_of(&|t| t.quantise + t.mask + t.hash),
         "repetitions": REPETITIONS,
     }))
 }
 
 /// Times the steps of `contribution/mod.rs` and of an upload. Noise is omitted, because other systems add none.
-fn once(values: &[f64], bits: LaneBits, masks: &[(MaskKey, Sign)], rng: &mut SecretRng) -> Times {
+fn time_steps(
+    values: &[f64],
+    bits: LaneBits,
+    masks: &[(MaskKey, Sign)],
+    rng: &mut SecretRng,
+) -> Times {
     // There is one node per mask, and the sum over all nodes must fit the ring.
     let clamp = ((1i64 << (bits.bits() - 1)) - 1) / masks.len().max(1) as i64;
     let scale = clamp as f64;

@@ -21,7 +21,7 @@ pub struct Spread {
 
 impl Spread {
     /// Summarises `times`. All fields are zero if it is empty.
-    pub fn of(times: &[f64]) -> Self {
+    pub fn from_times(times: &[f64]) -> Self {
         let mut sorted = times.to_vec();
         sorted.sort_by(f64::total_cmp);
         let at = |position: usize| sorted.get(position).copied().unwrap_or(0.0);
@@ -34,7 +34,7 @@ impl Spread {
 
 /// The median of some times; zero if there are none.
 pub fn median(times: &[f64]) -> f64 {
-    Spread::of(times).median
+    Spread::from_times(times).median
 }
 
 /// The result of `work`, and the seconds that it took.
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn spreads() {
-        let spread = Spread::of(&[3.0, 1.0, 2.0]);
+        let spread = Spread::from_times(&[3.0, 1.0, 2.0]);
         assert_eq!((spread.median, spread.min, spread.max, spread.n), (2.0, 1.0, 3.0, 3));
         assert_eq!(median(&[4.0, 1.0]), 2.5);
         assert_eq!(median(&[]), 0.0);

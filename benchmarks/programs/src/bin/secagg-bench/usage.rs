@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 
 /// Processor time, seconds.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub struct Cpu {
+pub struct CpuTime {
     /// Time in user mode.
     pub user: f64,
     /// Time in kernel mode.
     pub system: f64,
 }
 
-impl Cpu {
+impl CpuTime {
     /// Returns this process's processor time so far, or zero if it is unavailable.
-    pub fn of_process() -> Self {
+    pub fn current() -> Self {
         let seconds =
             |time: nix::sys::time::TimeVal| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6;
         getrusage(UsageWho::RUSAGE_SELF).map_or(Self::default(), |usage| Self {
@@ -26,13 +26,13 @@ impl Cpu {
     }
 
     /// Divides the time by `parts`.
-    pub fn per(self, parts: usize) -> Self {
+    pub fn divided_by(self, parts: usize) -> Self {
         let parts = parts.max(1) as f64;
         Self { user: self.user / parts, system: self.system / parts }
     }
 }
 
-impl Sub for Cpu {
+impl Sub for CpuTime {
     type Output = Self;
 
     fn sub(self, other: Self) -> Self {
@@ -40,7 +40,7 @@ impl Sub for Cpu {
     }
 }
 
-impl AddAssign for Cpu {
+impl AddAssign for CpuTime {
     fn add_assign(&mut self, other: Self) {
         self.user += other.user;
         self.system += other.system;

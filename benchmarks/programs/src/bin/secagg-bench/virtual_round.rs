@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 use tributary_federation::secagg::{Settings, trial};
 
-use crate::federation::{FLOOR, Size};
+use crate::federation::{MIN_SURVIVORS, RoundSize};
 use crate::output;
 use crate::usage::peak_rss_bytes;
 
@@ -15,7 +15,7 @@ use crate::usage::peak_rss_bytes;
 #[derive(Args)]
 pub struct VirtualArgs {
     #[command(flatten)]
-    size: Size,
+    size: RoundSize,
     /// Fraction of the nodes that drop out after the upload grant.
     #[arg(long, default_value_t = 0.05)]
     dropout: f64,
@@ -32,13 +32,13 @@ pub struct VirtualArgs {
 /// # Errors
 /// If no valid thresholds exist, or a state machine rejects a message.
 pub fn run(args: &VirtualArgs) -> Result<()> {
-    let VirtualArgs { size: Size { nodes, dim, bits }, dropout, gamma, threads } = *args;
+    let VirtualArgs { size: RoundSize { nodes, dim, bits }, dropout, gamma, threads } = *args;
     let settings = Settings {
         nodes,
         dim,
         dropout,
         corrupt: gamma,
-        min_survivors: FLOOR.min(nodes),
+        min_survivors: MIN_SURVIVORS.min(nodes),
         bits,
         max_value: None,
         shamir_t: None,

@@ -17,7 +17,7 @@ use rustls_pki_types::pem::PemObject as _;
 use zeroize::Zeroizing;
 
 /// Characters of a line in PEM (RFC 7468).
-const LINE: usize = 64;
+const PEM_LINE_LENGTH: usize = 64;
 
 /// The key that signs released models cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -46,7 +46,7 @@ impl ReleaseKey {
             create(path).map_err(refuse)?;
         }
         let pem = tributary_files::read_secret(path).map_err(|error| refuse(error.to_string()))?;
-        let pair = key_pair(&pem).ok_or_else(|| {
+        let pair = parse_key_pair(&pem).ok_or_else(|| {
             refuse(
                 "holds no ECDSA P-384 key: restore it, or move it away to have a fresh one made"
                     .into(),
@@ -54,14 +54,14 @@ impl ReleaseKey {
         })?;
         let public: Result<PublicKeyX509Der<'_>, _> = pair.public_key().as_der();
         let public = public.map_err(|_| refuse("its public key cannot be written".into()))?;
-        let public_pem = pem_of("PUBLIC KEY", public.as_ref()).to_string();
+        let public_pem = encode_pem("PUBLIC KEY", public.as_ref()).to_string();
         Ok(Self { pair, public_pem })
     }
 
     /// Whether `pem` contains a valid release key.
     #[must_use]
     pub fn is_valid_pem(pem: &str) -> bool {
-        key_pair(pem).is_some()
+        parse_key_pair(pem).is_some()
     }
 
     /// Signs a message: ECDSA P-384 with SHA-384, ASN.1 DER.
@@ -81,7 +81,7 @@ impl ReleaseKey {
     }
 }
 
-fn key_pair(pem: &str) -> Option<EcdsaKeyPair> {
+fn parse_key_pair(pem: &str) -> Option<EcdsaKeyPair> {
     let der = Zeroizing::new(PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).ok()?);
     EcdsaKeyPair::from_pkcs8(&ECDSA_P384_SHA384_ASN1_SIGNING, der.secret_pkcs8_der()).ok()
 }
@@ -94,30 +94,31 @@ impl fmt::Debug for ReleaseKey {
 
 /// Generates and saves a key. If another process saves one first, that key is kept.
 fn create(path: &Path) -> Result<(), String> {
-    let drawn = EcdsaKeyPair::generate(&ECDSA_P384_SHA384_ASN1_SIGNING);
-    let document = drawn.and_then(|key| key.to_pkcs8v1());
+    let generated = EcdsaKeyPair::generate(&ECDSA_P384_SHA384_ASN1_SIGNING);
+    let document = generated.and_then(|key| key.to_pkcs8v1());
     let document = document.map_err(|_| "the cryptographic library cannot generate a key")?;
-    let pem = pem_of("PRIVATE KEY", document.as_ref());
-    let beside = tributary_files::with_suffix(path, &format!(".{}", std::process::id()));
-    tributary_files::save(&beside, pem.as_bytes(), true).map_err(|error| error.to_string())?;
-    let linked = std::fs::hard_link(&beside, path);
-    let removed = std::fs::remove_file(&beside);
+    let pem = encode_pem("PRIVATE KEY", document.as_ref());
+    let temporary = tributary_files::with_suffix(path, &format!(".{}", std::process::id()));
+    tributary_files::save(&temporary, pem.as_bytes(), true).map_err(|error| error.to_string())?;
+    let linked = std::fs::hard_link(&temporary, path);
+    let removed = std::fs::remove_file(&temporary);
     match linked {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error.to_string()),
-        _ => removed.map_err(|error| format!("{}: {error}", beside.display())),
+        _ => removed.map_err(|error| format!("{}: {error}", temporary.display())),
     }
 }
 
 /// Encodes PEM with 64-character lines. The buffer is preallocated, because reallocation would leave copies of a secret
 /// in memory.
-fn pem_of(label: &str, der: &[u8]) -> Zeroizing<String> {
+fn encode_pem(label: &str, der: &[u8]) -> Zeroizing<String> {
     let text = Zeroizing::new(STANDARD.encode(der));
-    let mut out = Zeroizing::new(String::with_capacity(text.len() + text.len() / LINE + 80));
+    let mut out =
+        Zeroizing::new(String::with_capacity(text.len() + text.len() / PEM_LINE_LENGTH + 80));
     out.push_str(&format!("-----BEGIN {label}-----\n"));
     let mut rest = text.as_str();
     while !rest.is_empty() {
         // Base64 is ASCII.
-        let (line, more) = rest.split_at(LINE.min(rest.len()));
+        let (line, more) = rest.split_at(PEM_LINE_LENGTH.min(rest.len()));
         out.push_str(line);
         out.push('\n');
         rest = more;
@@ -159,7 +160,7 @@ mod tests {
     fn what_openssl_signs_is_believed_and_its_form_of_the_key_is_ours() {
         assert_eq!(verify_release(PUBLIC, b"tributary", SIGNATURE), Ok(()));
         let der = SubjectPublicKeyInfoDer::from_pem_slice(PUBLIC.as_bytes()).unwrap();
-        assert_eq!(*pem_of("PUBLIC KEY", der.as_ref()), PUBLIC);
+        assert_eq!(*encode_pem("PUBLIC KEY", der.as_ref()), PUBLIC);
     }
 
     #[cfg(unix)]

@@ -13,7 +13,7 @@ use crate::accountant::functions::{exp, exp_m1, ln, ln_1p, power_of_two_below};
 
 /// The resolution at which loss distributions are discretised.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Fineness {
+pub(super) struct GridResolution {
     /// Maximum number of grid points for one release. For any job, no distribution grows beyond twice this number.
     points: f64,
     /// A sufficiently fine grid spacing, in standard deviations. It adds a sixth of its square to the variance per
@@ -22,33 +22,33 @@ pub(super) struct Fineness {
 }
 
 /// The resolution for prices, of which many are computed.
-pub(super) const PRICED: Fineness = Fineness { points: 1024.0, step: 0.12 };
+pub(super) const PRICE_RESOLUTION: GridResolution = GridResolution { points: 1024.0, step: 0.12 };
 
 /// The resolution for the epsilon of a whole job.
-pub(super) const WHOLE: Fineness = Fineness { points: 4096.0, step: 0.05 };
+pub(super) const JOB_RESOLUTION: GridResolution = GridResolution { points: 4096.0, step: 0.05 };
 
 /// Larger losses are treated as infinite.
-const MOST: f64 = 64.0;
+const MAX_FINITE_LOSS: f64 = 64.0;
 
 /// Relative allowance for the effect of argument rounding on a hockey-stick divergence.
 const ROUNDING: f64 = 1e-9;
 
 /// Maximum relative increase of the infinite-loss mass from truncating a tail.
-const CUT: f64 = 0.01;
+const TRUNCATION_SHARE: f64 = 0.01;
 
 /// Discretises the loss of one release, with a spacing of `grid` multiplied or divided by a power of two. The
-/// highest-loss outputs, with a total probability of about `rare`, count as infinite losses. `resolution` is [`PRICED`]
-/// or [`WHOLE`].
+/// highest-loss outputs, with a total probability of about `rare`, count as infinite losses. `resolution` is
+/// [`PRICE_RESOLUTION`] or [`JOB_RESOLUTION`].
 ///
 /// For losses `l = ln(1-q + q exp(g))`, the release has the hockey-stick divergence `q G(g)`, where G is that of its
 /// noise without sampling (Balle, Barthe, Gaboardi, "Privacy amplification by subsampling", 2018, theorem 8). This
 /// curve is convex in `exp(l)`. The discretised distribution has the chords between the grid points instead, and so
 /// dominates it (Doroshenko and others, "Connect the dots", 2022).
-pub(super) fn of_release(
+pub(super) fn release_loss(
     noise: &SampledNoise,
     direction: Direction,
     (rare, grid): (f64, f64),
-    fine: Fineness,
+    resolution: GridResolution,
 ) -> LossGrid {
     let q = noise.sampling_rate;
     if q <= rare {
@@ -57,13 +57,14 @@ pub(super) fn of_release(
     let mu = 1.0 / noise.noise_multiplier;
     // Q(x) <= exp(-x^2/2) / 2 bounds the first tail of G.
     let reach = mu * (mu / 2.0 + (2.0 * ln((q / rare).max(1.0))).sqrt());
-    let loss = |g: f64| if g > 600.0 { g + ln(q) } else { ln_1p(q * exp_m1(g)) }.min(MOST);
+    let loss =
+        |g: f64| if g > 600.0 { g + ln(q) } else { ln_1p(q * exp_m1(g)) }.min(MAX_FINITE_LOSS);
     let (low, high) = match direction {
         Direction::Remove => (loss(-reach), loss(reach)),
         Direction::Add => (-loss(reach), -loss(-reach)),
     };
     let (width, deviation) = (high - low, q * exp_m1(mu * mu).sqrt());
-    let wanted = (fine.step * deviation).clamp(width / fine.points, width / 64.0);
+    let wanted = (resolution.step * deviation).clamp(width / resolution.points, width / 64.0);
     let step = grid * power_of_two_below(wanted / grid);
     // The excess of the release's hockey-stick curve over that of a zero-loss mechanism, at a loss of at least 0 with
     // the unit. The other neighbour's is its mirror image.
@@ -98,18 +99,20 @@ pub(super) fn of_release(
 
 /// Composes a loss distribution with itself for `times` releases. The result dominates the exact composition: mass is
 /// either moved towards higher loss, or split so that it is preserved under both datasets.
-pub(super) fn repeated(one: &LossGrid, times: u32, fine: Fineness) -> LossGrid {
-    let mut power = trimmed(one.clone());
+pub(super) fn self_compose(one: &LossGrid, times: u32, resolution: GridResolution) -> LossGrid {
+    let mut power = truncate_tails(one.clone());
     let mut product: Option<LossGrid> = None;
     let (mut left, mut deviation) = (times.max(1), variance(&power).sqrt());
     loop {
-        while power.mass.len() as f64 > fine.points || 2.0 * power.step <= fine.step * deviation {
-            power = coarser(&power);
-            product = product.as_ref().map(coarser);
+        while power.mass.len() as f64 > resolution.points
+            || 2.0 * power.step <= resolution.step * deviation
+        {
+            power = coarsen(&power);
+            product = product.as_ref().map(coarsen);
         }
         if left % 2 == 1 {
             product = Some(match &product {
-                Some(product) => composed(product, &power),
+                Some(product) => compose_losses(product, &power),
                 None => power.clone(),
             });
         }
@@ -117,25 +120,25 @@ pub(super) fn repeated(one: &LossGrid, times: u32, fine: Fineness) -> LossGrid {
         if left == 0 {
             return product.unwrap_or(power);
         }
-        power = composed(&power, &power);
+        power = compose_losses(&power, &power);
         deviation *= std::f64::consts::SQRT_2;
     }
 }
 
 /// Returns the variance of the finite part of the loss.
-pub(super) fn variance(law: &LossGrid) -> f64 {
-    let losses = || (law.first..).map(|index| index as f64 * law.step).zip(&law.mass);
-    let whole: f64 = law.mass.iter().sum();
+pub(super) fn variance(pld: &LossGrid) -> f64 {
+    let losses = || (pld.first..).map(|index| index as f64 * pld.step).zip(&pld.mass);
+    let whole: f64 = pld.mass.iter().sum();
     let mean = losses().map(|(loss, mass)| mass * loss).sum::<f64>() / whole;
     losses().map(|(loss, mass)| mass * (loss - mean) * (loss - mean)).sum::<f64>() / whole
 }
 
 /// Doubles the grid spacing. The mass of each removed point is split between its neighbours.
-pub(super) fn coarser(law: &LossGrid) -> LossGrid {
-    let up = 1.0 / (1.0 + exp(-law.step));
-    let first = law.first.div_euclid(2);
-    let mut mass = vec![0.0; law.mass.len() / 2 + 2];
-    for (index, m) in (law.first..).zip(&law.mass) {
+pub(super) fn coarsen(pld: &LossGrid) -> LossGrid {
+    let up = 1.0 / (1.0 + exp(-pld.step));
+    let first = pld.first.div_euclid(2);
+    let mut mass = vec![0.0; pld.mass.len() / 2 + 2];
+    for (index, m) in (pld.first..).zip(&pld.mass) {
         let place = (index.div_euclid(2) - first) as usize;
         if index.rem_euclid(2) == 0 {
             mass[place] += m;
@@ -144,20 +147,20 @@ pub(super) fn coarser(law: &LossGrid) -> LossGrid {
             mass[place + 1] += m * up;
         }
     }
-    LossGrid { step: 2.0 * law.step, first, mass, infinity: law.infinity }
+    LossGrid { step: 2.0 * pld.step, first, mass, infinity: pld.infinity }
 }
 
 /// The loss of two independent releases on one grid.
-pub(super) fn composed(a: &LossGrid, b: &LossGrid) -> LossGrid {
-    trimmed(LossGrid {
+pub(super) fn compose_losses(a: &LossGrid, b: &LossGrid) -> LossGrid {
+    truncate_tails(LossGrid {
         step: a.step,
         first: a.first + b.first,
-        mass: convolved(&a.mass, &b.mass),
+        mass: convolve(&a.mass, &b.mass),
         infinity: a.infinity + b.infinity,
     })
 }
 
-fn convolved(a: &[f64], b: &[f64]) -> Vec<f64> {
+fn convolve(a: &[f64], b: &[f64]) -> Vec<f64> {
     let (short, long) = if a.len() < b.len() { (a, b) } else { (b, a) };
     let mut sums = vec![0.0; a.len() + b.len()];
     for (i, x) in short.iter().enumerate() {
@@ -170,25 +173,25 @@ fn convolved(a: &[f64], b: &[f64]) -> Vec<f64> {
 
 /// Truncates both tails. A small upper-tail mass becomes infinite loss, and a lower-tail mass within the same allowance
 /// moves to the lowest remaining point.
-fn trimmed(mut law: LossGrid) -> LossGrid {
-    let little = CUT * law.infinity;
+fn truncate_tails(mut pld: LossGrid) -> LossGrid {
+    let allowance = TRUNCATION_SHARE * pld.infinity;
     let mut beyond = 0.0;
-    while let Some(last) = law.mass.last().filter(|last| beyond + **last <= little) {
+    while let Some(last) = pld.mass.last().filter(|last| beyond + **last <= allowance) {
         beyond += last;
-        law.mass.pop();
+        pld.mass.pop();
     }
-    law.infinity += beyond;
+    pld.infinity += beyond;
     let (mut below, mut gone) = (0.0, 0);
-    while let Some(next) = law.mass.get(gone).filter(|next| below + **next <= little) {
+    while let Some(next) = pld.mass.get(gone).filter(|next| below + **next <= allowance) {
         below += next;
         gone += 1;
     }
-    law.mass.drain(..gone);
-    law.first += gone as i64;
-    if let Some(lowest) = law.mass.first_mut() {
+    pld.mass.drain(..gone);
+    pld.first += gone as i64;
+    if let Some(lowest) = pld.mass.first_mut() {
         *lowest += below;
     }
-    law
+    pld
 }
 
 #[cfg(test)]
@@ -202,16 +205,16 @@ mod tests {
     }
 
     /// Probability under the other data set.
-    fn other(law: &LossGrid) -> f64 {
-        let part = |(index, m): (i64, &f64)| m * (-(index as f64) * law.step).exp();
-        (law.first..).zip(&law.mass).map(part).sum()
+    fn other(pld: &LossGrid) -> f64 {
+        let part = |(index, m): (i64, &f64)| m * (-(index as f64) * pld.step).exp();
+        (pld.first..).zip(&pld.mass).map(part).sum()
     }
 
     /// Returns the hockey-stick divergence of a loss distribution.
-    fn stick(law: &LossGrid, epsilon: f64) -> f64 {
+    fn stick(pld: &LossGrid, epsilon: f64) -> f64 {
         let part =
-            |(index, m): (i64, &f64)| m * -(epsilon - index as f64 * law.step).min(0.0).exp_m1();
-        law.infinity + (law.first..).zip(&law.mass).map(part).sum::<f64>()
+            |(index, m): (i64, &f64)| m * -(epsilon - index as f64 * pld.step).min(0.0).exp_m1();
+        pld.infinity + (pld.first..).zip(&pld.mass).map(part).sum::<f64>()
     }
 
     /// The same release by numerical integration, on a fine grid.
@@ -221,12 +224,12 @@ mod tests {
             let noise = SampledNoise { sampling_rate, noise_multiplier };
             let mechanism = LossMechanism::SampledGaussian { sampling_rate, noise_multiplier };
             for direction in [Direction::Remove, Direction::Add] {
-                let law = of_release(&noise, direction, (1e-13, 1e-2), PRICED);
-                let fine = discretise(&mechanism, direction, 1e-18, law.step / 8.0);
-                let mass: f64 = law.mass.iter().sum();
-                assert!((mass - 1.0).abs() < 1e-9 && other(&law) < 1.0 + 1e-9);
-                for epsilon in (-8..=40).map(|i| f64::from(i) * law.step) {
-                    let (found, exact) = (stick(&law, epsilon), stick(&fine, epsilon));
+                let pld = release_loss(&noise, direction, (1e-13, 1e-2), PRICE_RESOLUTION);
+                let resolution = discretise(&mechanism, direction, 1e-18, pld.step / 8.0);
+                let mass: f64 = pld.mass.iter().sum();
+                assert!((mass - 1.0).abs() < 1e-9 && other(&pld) < 1.0 + 1e-9);
+                for epsilon in (-8..=40).map(|i| f64::from(i) * pld.step) {
+                    let (found, exact) = (stick(&pld, epsilon), stick(&resolution, epsilon));
                     let about = (found - exact).abs() < 0.02 * exact + 2e-13;
                     assert!(
                         found >= exact * 0.995 && about,
@@ -239,7 +242,7 @@ mod tests {
 
     #[test]
     fn three_coins() {
-        let three = repeated(&coin(1.0), 3, PRICED);
+        let three = self_compose(&coin(1.0), 3, PRICE_RESOLUTION);
         let expected = [1.0, 0.0, 9.0, 0.0, 27.0, 0.0, 27.0].map(|m: f64| m / 64.0);
         assert_eq!((three.first, three.mass.len()), (-3, 7));
         for (found, expected) in three.mass.iter().zip(expected) {
@@ -251,20 +254,20 @@ mod tests {
     #[test]
     fn coarser_grids_keep_the_mass_under_both_data_sets() {
         for first in [-4, -3, 0, 5] {
-            let law = LossGrid { first, ..repeated(&coin(0.01), 5, PRICED) };
-            let wide = coarser(&law);
-            let mass = |law: &LossGrid| law.mass.iter().sum::<f64>();
+            let pld = LossGrid { first, ..self_compose(&coin(0.01), 5, PRICE_RESOLUTION) };
+            let wide = coarsen(&pld);
+            let mass = |pld: &LossGrid| pld.mass.iter().sum::<f64>();
             assert_eq!(wide.step, 0.02);
-            assert!((mass(&wide) - mass(&law)).abs() < 1e-14, "{first}");
-            assert!((other(&wide) - other(&law)).abs() < 1e-14, "{first}");
+            assert!((mass(&wide) - mass(&pld)).abs() < 1e-14, "{first}");
+            assert!((other(&wide) - other(&pld)).abs() < 1e-14, "{first}");
         }
     }
 
     #[test]
     fn many_releases_fit_the_grid_and_keep_their_moments() {
         let one = coin(1e-3);
-        let many = repeated(&one, 100_000, PRICED);
-        assert!(many.mass.len() as f64 <= 2.0 * PRICED.points);
+        let many = self_compose(&one, 100_000, PRICE_RESOLUTION);
+        assert!(many.mass.len() as f64 <= 2.0 * PRICE_RESOLUTION.points);
         let ([_, mean, variance], [_, of_one, its]) = (many.cumulant(0.0), one.cumulant(0.0));
         assert!((mean / (1e5 * of_one) - 1.0).abs() < 1e-3, "{mean}");
         assert!((variance / (1e5 * its) - 1.0).abs() < 0.01, "{variance}");

@@ -51,31 +51,31 @@ use serde::{Deserialize, Serialize};
 
 use super::LossMechanism;
 use crate::error::DpError;
-use normal::{Disclosed, hockey_stick};
+use normal::{PrivacyProfile, hockey_stick};
 
-pub use whole::WholeLoss;
+pub use whole::JobLoss;
 
 /// Shares of delta taken by infinite losses and by jumps when an account is exhausted.
-const FAILURES: f64 = 0.08;
-const FURTHER: f64 = 0.01;
+const INFINITE_LOSS_DELTA_SHARE: f64 = 0.08;
+const JUMP_DELTA_SHARE: f64 = 0.01;
 
 /// Decay rate of the jump sizes, relative to the rate at which the whole account's delta falls with epsilon.
 const DECAY: f64 = 0.8;
 
 /// A price that exceeds every account's limit.
-const TOO_DEAR: f64 = 1e6;
+const UNAFFORDABLE: f64 = 1e6;
 
 /// Larger noise multipliers are priced as if they had this value.
-const MOST_NOISE: f64 = 1e3;
+const MAX_PRICED_NOISE: f64 = 1e3;
 
 /// A price that is computed once. Concurrent callers wait for the result.
-type Shared = Arc<OnceLock<Price>>;
+type CachedPrice = Arc<OnceLock<Price>>;
 
 /// Cached prices. A job's prices are needed several times per offer, and by all agencies of a simulation at once.
-static KNOWN: Mutex<BTreeMap<[u64; 7], Shared>> = Mutex::new(BTreeMap::new());
+static PRICE_CACHE: Mutex<BTreeMap<[u64; 7], CachedPrice>> = Mutex::new(BTreeMap::new());
 
 /// Maximum number of cached prices.
-const MOST_KNOWN: usize = 4096;
+const MAX_CACHED_PRICES: usize = 4096;
 
 /// An account's terms in Gaussian differential privacy.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -118,14 +118,15 @@ impl GaussianLimit {
         if !(epsilon > 0.0 && epsilon.is_finite() && delta > 0.0 && delta < 1.0) {
             return None;
         }
-        let noise = delta * (1.0 - FAILURES - FURTHER);
-        let mu_squared = largest(|amount| hockey_stick(amount.sqrt(), epsilon).high <= noise)?;
+        let noise = delta * (1.0 - INFINITE_LOSS_DELTA_SHARE - JUMP_DELTA_SHARE);
+        let mu_squared =
+            largest_fitting(|amount| hockey_stick(amount.sqrt(), epsilon).high <= noise)?;
         let decay = DECAY * (epsilon / mu_squared - 0.5).max(1.0);
         let plain = Self { mu_squared, failure: 0.0, leak: 0.0, decay };
-        let further = Disclosed::new(&plain, mu_squared).further(epsilon);
+        let jump = PrivacyProfile::new(&plain, mu_squared).jump_excess(epsilon);
         let limit = Self {
-            failure: FAILURES * delta / mu_squared,
-            leak: FURTHER * delta / (further * mu_squared),
+            failure: INFINITE_LOSS_DELTA_SHARE * delta / mu_squared,
+            leak: JUMP_DELTA_SHARE * delta / (jump * mu_squared),
             ..plain
         };
         limit.with_epsilon(epsilon, delta)
@@ -142,8 +143,8 @@ impl GaussianLimit {
     /// Whether amounts of `other` are valid bounds in this account without conversion, regardless of the two limits.
     pub fn bounds(&self, other: &Self) -> bool {
         let added = |limit: &Self| limit.leak / (2.0 * limit.decay + 1.0);
-        let further = self.decay <= other.decay && added(self) >= added(other);
-        further && self.failure >= other.failure
+        let jump = self.decay <= other.decay && added(self) >= added(other);
+        jump && self.failure >= other.failure
     }
 
     /// Returns terms in which both accounts' amounts are valid bounds without conversion, with the lower of the two
@@ -167,8 +168,8 @@ impl GaussianLimit {
     }
 
     fn with_epsilon(&self, epsilon: f64, delta: f64) -> Option<Self> {
-        let fits = |amount: f64| Disclosed::new(self, amount).at(epsilon).high <= delta;
-        Some(Self { mu_squared: largest(fits)?, ..*self })
+        let fits = |amount: f64| PrivacyProfile::new(self, amount).at(epsilon).high <= delta;
+        Some(Self { mu_squared: largest_fitting(fits)?, ..*self })
     }
 
     /// Converts an amount to epsilon, rounded upwards; 0 for a zero amount. The result is infinite above about eleven
@@ -177,11 +178,11 @@ impl GaussianLimit {
         if amount <= 0.0 {
             return 0.0;
         }
-        let disclosed = Disclosed::new(self, amount);
-        if disclosed.everything > 0.9 * delta {
+        let profile = PrivacyProfile::new(self, amount);
+        if profile.infinite_mass > 0.9 * delta {
             return f64::INFINITY;
         }
-        let fits = |epsilon: f64| disclosed.at(epsilon).high <= delta;
+        let fits = |epsilon: f64| profile.at(epsilon).high <= delta;
         if fits(0.0) {
             return 0.0;
         }
@@ -208,34 +209,36 @@ impl GaussianLimit {
             let each = (1.0 / (noise_multiplier * noise_multiplier)) * (1.0 + 4.0 * f64::EPSILON);
             return Ok(Price { first: 0.0, step: 1, each });
         }
-        let (noise_multiplier, releases) = (noise_multiplier.min(MOST_NOISE), releases.max(1));
-        let too_dear = Price { first: TOO_DEAR, step: releases, each: TOO_DEAR };
+        let (noise_multiplier, releases) =
+            (noise_multiplier.min(MAX_PRICED_NOISE), releases.max(1));
+        let unaffordable = Price { first: UNAFFORDABLE, step: releases, each: UNAFFORDABLE };
         if self.mu_squared <= 0.0 {
-            return Ok(too_dear);
+            return Ok(unaffordable);
         }
         let noise = SampledNoise { sampling_rate, noise_multiplier };
-        let price = self.known(&noise, releases);
-        Ok(*price.get_or_init(|| price::of(self, &noise, releases).unwrap_or(too_dear)))
+        let price = self.cache_entry(&noise, releases);
+        Ok(*price
+            .get_or_init(|| price::compute_price(self, &noise, releases).unwrap_or(unaffordable)))
     }
 
     /// Returns the cache entry for a price, creating it if necessary.
-    fn known(&self, noise: &SampledNoise, releases: u32) -> Shared {
+    fn cache_entry(&self, noise: &SampledNoise, releases: u32) -> CachedPrice {
         let Self { mu_squared, failure, leak, decay } = *self;
         let SampledNoise { sampling_rate, noise_multiplier } = *noise;
         let terms = [sampling_rate, noise_multiplier, mu_squared, failure, leak, decay];
         let [a, b, c, d, e, f] = terms.map(f64::to_bits);
         let key = [a, b, c, d, e, f, u64::from(releases)];
-        let Ok(mut known) = KNOWN.lock() else { return Shared::default() };
-        if known.len() >= MOST_KNOWN && !known.contains_key(&key) {
-            known.clear();
+        let Ok(mut cache) = PRICE_CACHE.lock() else { return CachedPrice::default() };
+        if cache.len() >= MAX_CACHED_PRICES && !cache.contains_key(&key) {
+            cache.clear();
         }
-        Arc::clone(known.entry(key).or_default())
+        Arc::clone(cache.entry(key).or_default())
     }
 }
 
 impl Price {
     /// Returns the total charge for the first `releases` releases, rounded upwards. It is non-decreasing in `releases`.
-    pub fn of(&self, releases: u32) -> f64 {
+    pub fn total_for(&self, releases: u32) -> f64 {
         if releases == 0 {
             return 0.0;
         }
@@ -251,7 +254,7 @@ impl Price {
 }
 
 /// Returns the largest amount that fits, rounded downwards, or `None` if it is negligible.
-fn largest(fits: impl Fn(f64) -> bool) -> Option<f64> {
+fn largest_fitting(fits: impl Fn(f64) -> bool) -> Option<f64> {
     let (mut low, mut high) = (0.0, 1.0);
     while fits(high) {
         (low, high) = (high, 2.0 * high);

@@ -64,9 +64,10 @@ impl Tails {
         }
         let (near, far) = (epsilon / mu - mu / 2.0, epsilon / mu + mu / 2.0);
         let density = exp(-near * near / 2.0);
-        let beyond = density * mills(near.abs());
+        let beyond = density * scaled_tail(near.abs());
         // exp(e) times the density at `far` is the density at `near`: so nothing overflows.
-        let discounted = if far >= 0.0 { density * mills(far) } else { exp(epsilon) * tail(far) };
+        let discounted =
+            if far >= 0.0 { density * scaled_tail(far) } else { exp(epsilon) * normal_tail(far) };
         Self { near, density, above: if near < 0.0 { 1.0 - beyond } else { beyond }, discounted }
     }
 
@@ -87,22 +88,22 @@ impl Tails {
 /// the same against either neighbour. It adds `exp(-d e) / (2d+1)` to the curve of releasing nothing
 /// (`exp((d+1) e) / (2d+1)` below 0), and X, the mean of that over the Gaussian loss, to G. The second part of X is
 /// between 0 and that of `exp(e)`, which is the discounted tail.
-pub(super) struct Disclosed {
+pub(super) struct PrivacyProfile {
     mu: f64,
     decay: f64,
     /// `d (d+1) s / 2`.
     growth: f64,
     /// Probability of at least one jump.
-    any: f64,
+    jump_probability: f64,
     /// A bound on the probability of several jumps, and the logarithm of the ratio of the Chernoff bound at e = 0 to
     /// that bound.
     several: f64,
     chernoff: f64,
     /// Probability of an infinite loss, which is the limit of the curve for large e.
-    pub everything: f64,
+    pub infinite_mass: f64,
 }
 
-impl Disclosed {
+impl PrivacyProfile {
     pub fn new(limit: &GaussianLimit, amount: f64) -> Self {
         let GaussianLimit { decay, .. } = *limit;
         let (rate, t) = (limit.leak * amount, 0.75 * decay);
@@ -111,31 +112,32 @@ impl Disclosed {
             mu: amount.max(0.0).sqrt(),
             decay,
             growth: decay * (decay + 1.0) / 2.0 * amount,
-            any: -exp_m1(-rate),
+            jump_probability: -exp_m1(-rate),
             several: rate * rate / 2.0,
             chernoff: 2.0 * ln(moment) + moment * rate + t * (t + 1.0) / 2.0 * amount,
-            everything: -exp_m1(-limit.failure * amount),
+            infinite_mass: -exp_m1(-limit.failure * amount),
         }
     }
 
     pub fn at(&self, epsilon: f64) -> Bounds {
         let tails = Tails::new(self.mu, epsilon);
-        let more = self.more(&tails, epsilon);
+        let more = self.jump_excess_bounds(&tails, epsilon);
         let several = self.several * exp((self.chernoff - 0.75 * self.decay * epsilon).min(0.0));
         let Bounds { low, high } = tails.difference();
-        let with = |stick: f64| stick + (1.0 - stick) * self.everything;
+        let with = |stick: f64| stick + (1.0 - stick) * self.infinite_mass;
         Bounds {
-            low: with(low + self.any * more.low) * (1.0 - ERROR),
-            high: with((high + self.any * more.high + several).min(1.0)) * (1.0 + ERROR),
+            low: with(low + self.jump_probability * more.low) * (1.0 - ERROR),
+            high: with((high + self.jump_probability * more.high + several).min(1.0))
+                * (1.0 + ERROR),
         }
     }
 
     /// Returns an upper bound on X, the amount that one jump adds to the Gaussian curve.
-    pub fn further(&self, epsilon: f64) -> f64 {
-        self.more(&Tails::new(self.mu, epsilon), epsilon).high
+    pub fn jump_excess(&self, epsilon: f64) -> f64 {
+        self.jump_excess_bounds(&Tails::new(self.mu, epsilon), epsilon).high
     }
 
-    fn more(&self, tails: &Tails, epsilon: f64) -> Bounds {
+    fn jump_excess_bounds(&self, tails: &Tails, epsilon: f64) -> Bounds {
         let whole = 2.0 * self.decay + 1.0;
         if self.mu == 0.0 {
             let exact = exp((-self.decay * epsilon).min((self.decay + 1.0) * epsilon));
@@ -143,23 +145,23 @@ impl Disclosed {
         }
         let below = self.decay * self.mu - tails.near;
         let larger = match below >= 0.0 {
-            true => tails.density * mills(below),
-            false => exp(self.growth - self.decay * epsilon) * tail(below),
+            true => tails.density * scaled_tail(below),
+            false => exp(self.growth - self.decay * epsilon) * normal_tail(below),
         };
         Bounds { low: larger / whole, high: (larger + tails.discounted) / whole }
     }
 }
 
 /// Probability that a standard normal number is above `x`.
-fn tail(x: f64) -> f64 {
-    let beyond = exp(-x * x / 2.0) * mills(x.abs());
+fn normal_tail(x: f64) -> f64 {
+    let beyond = exp(-x * x / 2.0) * scaled_tail(x.abs());
     if x < 0.0 { 1.0 - beyond } else { beyond }
 }
 
 /// `exp(x^2/2) Q(x)` for `x >= 0`, by the trapezoidal rule between the points, whose relative error is
 /// below `2 exp(-(pi/h)^2)` = 2e-17 (Hunter and Regan, "A note on the evaluation of the complementary
 /// error function", 1972).
-fn mills(x: f64) -> f64 {
+fn scaled_tail(x: f64) -> f64 {
     let a = x * FRAC_1_SQRT_2;
     let square = a * a;
     let sum: f64 = POINTS.iter().map(|(t, weight)| weight / (t + square)).sum();
@@ -196,7 +198,7 @@ mod tests {
     #[test]
     fn tails_are_those_of_the_normal_distribution() {
         for (x, exact) in TAILS {
-            assert!((tail(x) / exact - 1.0).abs() < ERROR, "{x}: {}", tail(x));
+            assert!((normal_tail(x) / exact - 1.0).abs() < ERROR, "{x}: {}", normal_tail(x));
         }
     }
 
@@ -211,7 +213,7 @@ mod tests {
     }
 
     /// The mean of a curve over a jump.
-    fn after_further(d: f64, curve: impl Fn(f64) -> f64) -> f64 {
+    fn after_jump(d: f64, curve: impl Fn(f64) -> f64) -> f64 {
         let part = |i: i32| {
             let loss = (f64::from(i) + 0.5) * 1e-3;
             let density = (-d * loss).min((d + 1.0) * loss).exp() * d * (d + 1.0) / (2.0 * d + 1.0);
@@ -224,9 +226,10 @@ mod tests {
     fn a_further_loss_adds_what_summation_says() {
         for epsilon in [-1.0, 0.0, 0.7, 2.5] {
             let plain = |e: f64| hockey_stick(0.8_f64.sqrt(), e).high;
-            let exact = after_further(3.0, |loss| plain(epsilon - loss)) - plain(epsilon);
-            let all = Disclosed::new(&LIMIT, 0.8);
-            let Bounds { low, high } = all.more(&Tails::new(all.mu, epsilon), epsilon);
+            let exact = after_jump(3.0, |loss| plain(epsilon - loss)) - plain(epsilon);
+            let all = PrivacyProfile::new(&LIMIT, 0.8);
+            let Bounds { low, high } =
+                all.jump_excess_bounds(&Tails::new(all.mu, epsilon), epsilon);
             assert!(low <= exact + 1e-7 && exact <= high + 1e-7, "{epsilon}: {low} {exact} {high}");
             assert!(epsilon < 2.0 || low > 0.7 * high, "{epsilon}: {low} {high}");
         }
@@ -236,14 +239,14 @@ mod tests {
     fn two_amounts_of_the_currency_make_their_sum() {
         let (first, second) = (0.3, 0.8);
         let (rate, d) = (LIMIT.leak * first, LIMIT.decay);
-        let failed = Disclosed::new(&LIMIT, first).everything;
+        let failed = PrivacyProfile::new(&LIMIT, first).infinite_mass;
         let [low, high] = [|b: Bounds| b.low, |b: Bounds| b.high];
         for epsilon in [0.0, 0.7, 2.5] {
             // The first amount's noise with none, one and several further losses.
             let both = |side: fn(Bounds) -> f64| {
-                let rest = |e: f64| side(Disclosed::new(&LIMIT, second).at(e));
+                let rest = |e: f64| side(PrivacyProfile::new(&LIMIT, second).at(e));
                 let none = after_noise(first, |loss| rest(epsilon - loss));
-                let one = after_further(d, |more| {
+                let one = after_jump(d, |more| {
                     let z = |z: f64| rest(epsilon - more - first / 2.0 - first.sqrt() * z);
                     // Gaussian quadrature with three points.
                     (z(-3_f64.sqrt()) + 4.0 * z(0.0) + z(3_f64.sqrt())) / 6.0
@@ -251,7 +254,7 @@ mod tests {
                 let losses = (-rate).exp() * (none + rate * one);
                 failed + (1.0 - failed) * losses
             };
-            let whole = Disclosed::new(&LIMIT, first + second).at(epsilon);
+            let whole = PrivacyProfile::new(&LIMIT, first + second).at(epsilon);
             assert!(both(low) <= whole.high + 1e-4, "{epsilon}: {} {whole:?}", both(low));
             assert!(both(high) + rate * rate >= whole.low - 1e-4, "{epsilon}: {whole:?}");
             assert!(whole.high - whole.low < 0.01, "{epsilon}: {whole:?}");
@@ -262,8 +265,8 @@ mod tests {
     fn ends_and_order() {
         assert_eq!(hockey_stick(0.0, 1.0).high, 0.0);
         assert!((hockey_stick(0.0, -1.0).low - (1.0 - (-1.0_f64).exp())).abs() < 1e-12);
-        assert_eq!(Disclosed::new(&LIMIT, 0.0).at(1.0).high, 0.0);
-        let (all, mut last) = (Disclosed::new(&LIMIT, 2.0), 1.1);
+        assert_eq!(PrivacyProfile::new(&LIMIT, 0.0).at(1.0).high, 0.0);
+        let (all, mut last) = (PrivacyProfile::new(&LIMIT, 2.0), 1.1);
         for epsilon in (-400..400).map(|i| f64::from(i) / 4.0) {
             let Bounds { low, high } = hockey_stick(2_f64.sqrt(), epsilon);
             assert!((0.0..=1.0).contains(&low) && low <= high, "{epsilon}");
@@ -272,6 +275,6 @@ mod tests {
             last = high;
         }
         assert!(hockey_stick(30.0, 1e4).high < 1e-200);
-        assert!((last / all.everything - 1.0).abs() < 1e-9);
+        assert!((last / all.infinite_mass - 1.0).abs() < 1e-9);
     }
 }

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
-use super::law::{PRICED, coarser, of_release, repeated};
-use super::normal::{Disclosed, hockey_stick};
+use super::law::{PRICE_RESOLUTION, coarsen, release_loss, self_compose};
+use super::normal::{PrivacyProfile, hockey_stick};
 use super::window::Window;
 use super::{GaussianLimit, Price, SampledNoise};
 use crate::accountant::functions::{exp, exp_m1};
@@ -13,19 +13,19 @@ use crate::accountant::functions::{exp, exp_m1};
 /// Candidate numbers of payment steps for a job with enough releases. The one that pads the releases least is chosen.
 const STEPS: Range<u32> = 12..25;
 /// Maximum share of a price that is charged per step, and is therefore refunded for unused steps.
-const BY_STEPS: f64 = 0.96;
+const MAX_REFUNDABLE_SHARE: f64 = 0.96;
 /// Share of a price's infinite-loss probability that truncation may use.
-const RARE: f64 = 0.01;
+const TRUNCATION_SHARE: f64 = 0.01;
 /// Grid spacing of the induction, relative to the square root of the price. The grid adds a sixth of its squared
 /// spacing to the price per step.
-const FINE: f64 = 0.04;
+const RELATIVE_SPACING: f64 = 0.04;
 /// Approximate maximum number of grid points in the induction.
-const POINTS: f64 = 640.0;
+const MAX_GRID_POINTS: f64 = 640.0;
 /// Relative width at which the search for a price stops. The upper end is returned.
 const PRECISION: f64 = 2e-3;
 /// Multiples of the account's limit below which all prices are equal, and above which no price is computed.
-const CHEAP: f64 = 1e-6;
-const DEAR: f64 = 4.0;
+const MIN_PRICE_SHARE: f64 = 1e-6;
+const MAX_PRICE_SHARE: f64 = 4.0;
 /// Relative error of sums over a loss distribution, per release.
 const ROUNDING: f64 = 1e-11;
 
@@ -33,7 +33,11 @@ const DIRECTIONS: [Direction; 2] = [Direction::Remove, Direction::Add];
 
 /// Computes `W_m = max(F_(m each), step * W_(m-1))` from zero steps up to all steps, and the least `first` with
 /// `W_m <= F_(first + m each)` for every m. Returns `None` if the releases are unaffordable.
-pub(super) fn of(limit: &GaussianLimit, noise: &SampledNoise, releases: u32) -> Option<Price> {
+pub(super) fn compute_price(
+    limit: &GaussianLimit,
+    noise: &SampledNoise,
+    releases: u32,
+) -> Option<Price> {
     let whole = |steps: &u32| u64::from(*steps) * u64::from(releases.div_ceil(*steps));
     let steps = STEPS.min_by_key(whole)?.min(releases);
     let step = releases.div_ceil(steps);
@@ -42,41 +46,47 @@ pub(super) fn of(limit: &GaussianLimit, noise: &SampledNoise, releases: u32) -> 
     let SampledNoise { sampling_rate: q, noise_multiplier: z } = *noise;
     let deviation = q * exp_m1(1.0 / (z * z)).sqrt();
     // Take the smaller of the loss's approximate variance and the price of fully disclosing every sampled unit.
-    let about = (deviation * deviation * releases).min(q * releases / limit.failure);
-    if about > 2.0 * DEAR * limit.mu_squared {
+    let estimate = (deviation * deviation * releases).min(q * releases / limit.failure);
+    if estimate > 2.0 * MAX_PRICE_SHARE * limit.mu_squared {
         return None;
     }
-    let least = about.clamp(CHEAP * limit.mu_squared, limit.mu_squared);
-    let rare = RARE * Disclosed::new(limit, least).everything / releases;
-    let grid = FINE * least.sqrt();
-    let blocks = DIRECTIONS
-        .map(|side| repeated(&of_release(noise, side, (rare, grid), PRICED), step, PRICED));
+    let scale = estimate.clamp(MIN_PRICE_SHARE * limit.mu_squared, limit.mu_squared);
+    let rare = TRUNCATION_SHARE * PrivacyProfile::new(limit, scale).infinite_mass / releases;
+    let grid = RELATIVE_SPACING * scale.sqrt();
+    let blocks = DIRECTIONS.map(|side| {
+        self_compose(
+            &release_loss(noise, side, (rare, grid), PRICE_RESOLUTION),
+            step,
+            PRICE_RESOLUTION,
+        )
+    });
 
     // The per-step charge is the slope of the price from half of the job to all of it, so that the curve of all prices
     // lies below the line.
-    let all = roughly(limit, &blocks, steps)?;
-    let half = if steps > 1 { roughly(limit, &blocks, steps / 2)? } else { 0.0 };
-    let most = BY_STEPS * all / f64::from(steps);
-    let each = ((all - half) / f64::from(steps - steps / 2)).clamp(most / 8.0, most);
+    let all = estimate_price(limit, &blocks, steps)?;
+    let half = if steps > 1 { estimate_price(limit, &blocks, steps / 2)? } else { 0.0 };
+    let maximum = MAX_REFUNDABLE_SHARE * all / f64::from(steps);
+    let each = ((all - half) / f64::from(steps - steps / 2)).clamp(maximum / 8.0, maximum);
 
-    let (low, high) = (-3.0 * all.sqrt() - all, reach(limit, all));
-    let grid = (FINE * all.sqrt()).max((high - low) / POINTS);
-    let [with, without] = blocks.map(|block| spread(block, grid));
+    let (low, high) = (-3.0 * all.sqrt() - all, epsilon_cutoff(limit, all));
+    let grid = (RELATIVE_SPACING * all.sqrt()).max((high - low) / MAX_GRID_POINTS);
+    let [with, without] = blocks.map(|block| coarsen_up_to(block, grid));
     let grid = with.step.max(without.step);
-    let blocks = [with, without].map(|block| spread(block, grid));
+    let blocks = [with, without].map(|block| coarsen_up_to(block, grid));
     let window = Window::new(grid, low, high);
     let nothing = window.curve(|epsilon| hockey_stick(0.0, epsilon).high);
     let mut promise = [nothing.clone(), nothing];
     let mut released = Vec::new();
     for done in 1..=steps {
         let [with, without] = &promise;
-        let one_more = [window.before(&blocks[0], with), window.before(&blocks[1], without)];
+        let one_more =
+            [window.prepend_release(&blocks[0], with), window.prepend_release(&blocks[1], without)];
         promise = one_more.clone();
         released.push(one_more);
-        let unused = Disclosed::new(limit, f64::from(done) * each);
-        let given_back = window.curve(|epsilon| unused.at(epsilon).high);
+        let unused = PrivacyProfile::new(limit, f64::from(done) * each);
+        let refunded = window.curve(|epsilon| unused.at(epsilon).high);
         for side in &mut promise {
-            side.iter_mut().zip(&given_back).for_each(|(value, other)| *value = value.max(*other));
+            side.iter_mut().zip(&refunded).for_each(|(value, other)| *value = value.max(*other));
         }
     }
 
@@ -86,27 +96,28 @@ pub(super) fn of(limit: &GaussianLimit, noise: &SampledNoise, releases: u32) -> 
     let mut first = (all - f64::from(steps) * each).max(0.0);
     for (done, sides) in (1..steps + 1).zip(&released).rev() {
         let covers = |first: f64| {
-            let paid = Disclosed::new(limit, first + f64::from(done) * each);
-            let most = positive.curve(|epsilon| paid.at(epsilon));
-            let below =
-                |side: &Vec<f64>| positive.stays_below(&side[start..], &most, paid.everything);
+            let paid = PrivacyProfile::new(limit, first + f64::from(done) * each);
+            let maximum = positive.curve(|epsilon| paid.at(epsilon));
+            let below = |side: &Vec<f64>| {
+                positive.stays_below(&side[start..], &maximum, paid.infinite_mass)
+            };
             sides.iter().all(below)
         };
-        first = search(covers, first, PRECISION * all, DEAR * limit.mu_squared)?;
+        first = search(covers, first, PRECISION * all, MAX_PRICE_SHARE * limit.mu_squared)?;
     }
     Some(Price { first, step, each })
 }
 
 /// Finds the smallest value from `low` upwards that satisfies `enough`, to within `precision`. Returns `None` once the
 /// search passes `maximum`.
-fn search(enough: impl Fn(f64) -> bool, low: f64, precision: f64, most: f64) -> Option<f64> {
+fn search(enough: impl Fn(f64) -> bool, low: f64, precision: f64, maximum: f64) -> Option<f64> {
     if enough(low) {
         return Some(low);
     }
     let (mut low, mut more) = (low, precision);
     while !enough(low + more) {
         (low, more) = (low + more, 2.0 * more);
-        if low > most {
+        if low > maximum {
             return None;
         }
     }
@@ -120,23 +131,24 @@ fn search(enough: impl Fn(f64) -> bool, low: f64, precision: f64, most: f64) -> 
 }
 
 /// Estimates the cost of `times` blocks if all of them are released.
-fn roughly(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> Option<f64> {
+fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> Option<f64> {
     let points = blocks.each_ref().map(|block| {
-        let law = repeated(block, times, PRICED);
-        let highest = (law.first + law.mass.len() as i64) as f64 * law.step;
-        let window = Window::new(law.step, 0.0, highest.max(0.0));
+        let pld = self_compose(block, times, PRICE_RESOLUTION);
+        let highest = (pld.first + pld.mass.len() as i64) as f64 * pld.step;
+        let window = Window::new(pld.step, 0.0, highest.max(0.0));
         let nothing = window.curve(|epsilon| hockey_stick(0.0, epsilon).high);
-        let curve = window.curve(|epsilon| epsilon).into_iter().zip(window.before(&law, &nothing));
-        curve.skip(2).step_by((law.mass.len() / 32).max(1)).collect::<Vec<_>>()
+        let curve =
+            window.curve(|epsilon| epsilon).into_iter().zip(window.prepend_release(&pld, &nothing));
+        curve.skip(2).step_by((pld.mass.len() / 32).max(1)).collect::<Vec<_>>()
     });
     let covers = |amount: f64| {
-        let paid = Disclosed::new(limit, amount);
+        let paid = PrivacyProfile::new(limit, amount);
         points.iter().flatten().all(|(epsilon, value)| *value <= paid.at(*epsilon).low)
     };
-    let mut high = CHEAP * limit.mu_squared;
+    let mut high = MIN_PRICE_SHARE * limit.mu_squared;
     while !covers(high) {
         high *= 2.0;
-        if high > DEAR * limit.mu_squared {
+        if high > MAX_PRICE_SHARE * limit.mu_squared {
             return None;
         }
     }
@@ -144,9 +156,10 @@ fn roughly(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> Option<
 }
 
 /// Returns an epsilon beyond which an amount's privacy profile barely exceeds its infinite-loss probability.
-fn reach(limit: &GaussianLimit, amount: f64) -> f64 {
-    let paid = Disclosed::new(limit, amount);
-    let little = |epsilon: f64| paid.at(epsilon).high <= (1.0 + RARE) * paid.everything;
+fn epsilon_cutoff(limit: &GaussianLimit, amount: f64) -> f64 {
+    let paid = PrivacyProfile::new(limit, amount);
+    let little =
+        |epsilon: f64| paid.at(epsilon).high <= (1.0 + TRUNCATION_SHARE) * paid.infinite_mass;
     let mut far = amount.sqrt();
     while !little(far) {
         far *= 1.2;
@@ -156,9 +169,9 @@ fn reach(limit: &GaussianLimit, amount: f64) -> f64 {
 
 /// Coarsens a distribution as far as possible with a spacing of at most `maximum`. An already coarser grid is
 /// unchanged.
-fn spread(mut law: LossGrid, most: f64) -> LossGrid {
-    while law.step * 2.0 <= most * 1.000_001 {
-        law = coarser(&law);
+fn coarsen_up_to(mut pld: LossGrid, maximum: f64) -> LossGrid {
+    while pld.step * 2.0 <= maximum * 1.000_001 {
+        pld = coarsen(&pld);
     }
-    law
+    pld
 }

@@ -44,7 +44,7 @@ fn a_job_costs_what_its_loss_distribution_says_and_little_more() {
     for (rate, z, releases, delta, exact, most) in ORACLE {
         let limit = GaussianLimit::new(4.0, delta).unwrap();
         let price = limit.price(&noise(rate, z), releases).unwrap();
-        let ratio = limit.epsilon(price.of(releases), delta) / exact;
+        let ratio = limit.epsilon(price.total_for(releases), delta) / exact;
         assert!(price.is_valid() && (1.0..most).contains(&ratio), "q={rate} z={z}: {ratio}");
     }
 }
@@ -60,7 +60,7 @@ fn what_is_paid_covers_what_was_released_wherever_a_job_ends() {
         let (noise, mut last) = (noise(rate, z), 0.0);
         let price = limit.price(&noise, releases).unwrap();
         for released in [1, releases.div_ceil(16), releases / 3] {
-            let paid = price.of(released);
+            let paid = price.total_for(released);
             let epsilon = limit.epsilon(paid, delta);
             let needed = composed(&[(noise, released)], delta);
             assert!(paid >= last && epsilon * ESTIMATE >= needed, "{rate} {released}: {epsilon}");
@@ -68,17 +68,18 @@ fn what_is_paid_covers_what_was_released_wherever_a_job_ends() {
             assert!((lower.mu_squared / paid - 1.0).abs() < 1e-6, "{rate} {released}");
             last = paid;
         }
-        assert_eq!(price.of(0), 0.0);
+        assert_eq!(price.total_for(0), 0.0);
     }
     // Half of a job with little skew costs much less than the whole job.
     let price = limit.price(&noise(0.1, 3.0), 200).unwrap();
-    assert!(price.of(100) < 0.6 * price.of(200));
+    assert!(price.total_for(100) < 0.6 * price.total_for(200));
 }
 
 #[test]
 fn prices_fall_with_noise_and_rise_with_rate_and_rounds() {
     let limit = GaussianLimit::new(4.0, 1e-6).unwrap();
-    let of = |rate, z, releases| limit.price(&noise(rate, z), releases).unwrap().of(releases);
+    let of =
+        |rate, z, releases| limit.price(&noise(rate, z), releases).unwrap().total_for(releases);
     let base = of(0.05, 2.0, 64);
     for cheaper in [of(0.05, 2.2, 64), of(0.045, 2.0, 64), of(0.05, 2.0, 32)] {
         assert!(cheaper < base, "{cheaper} {base}");
@@ -122,7 +123,8 @@ fn terms_that_cover_two_accounts_disclose_as_much_everywhere() {
         for account in [&one, &two] {
             assert!(both.bounds(account) && both.mu_squared <= account.mu_squared);
             for amount in [1e-3, 0.1, 2.0] {
-                let (joint, own) = (Disclosed::new(&both, amount), Disclosed::new(account, amount));
+                let (joint, own) =
+                    (PrivacyProfile::new(&both, amount), PrivacyProfile::new(account, amount));
                 for epsilon in (-8..80).map(|i| f64::from(i) / 4.0) {
                     assert!(joint.at(epsilon).high >= own.at(epsilon).low, "{account:?} {epsilon}");
                 }
@@ -137,17 +139,17 @@ fn terms_that_cover_two_accounts_disclose_as_much_everywhere() {
 fn a_price_is_computed_once_however_many_ask() {
     let limit = GaussianLimit::new(4.0, 1.1e-6).unwrap();
     let (noise, releases) = (noise(0.07, 2.5), 40);
-    assert!(limit.known(&noise, releases).get().is_none());
+    assert!(limit.cache_entry(&noise, releases).get().is_none());
     let ask = || limit.price(&noise, releases).unwrap();
     let prices = std::thread::scope(|scope| {
         let asked: Vec<_> = (0..8).map(|_| scope.spawn(ask)).collect();
         asked.into_iter().map(|price| price.join().unwrap()).collect::<Vec<_>>()
     });
-    let known = limit.known(&noise, releases);
+    let known = limit.cache_entry(&noise, releases);
     assert!(prices.iter().all(|price| Some(price) == known.get()));
     // An empty budget needs no search for a price.
     let nothing = GaussianLimit { mu_squared: 0.0, ..limit };
-    assert!(nothing.price(&noise, releases).unwrap().of(1) > 1e5);
+    assert!(nothing.price(&noise, releases).unwrap().total_for(1) > 1e5);
 }
 
 /// Pricing takes bounded time for any job, and the price is either sufficient or unaffordable.
@@ -157,7 +159,7 @@ fn extremes_have_prices_and_nonsense_has_none() {
     let of = |rate, z, releases: u32| {
         let price = limit.price(&noise(rate, z), releases).unwrap();
         assert!(price.is_valid(), "{rate} {z} {releases}: {price:?}");
-        price.of(releases) / limit.mu_squared
+        price.total_for(releases) / limit.mu_squared
     };
     for (rate, z, releases) in [(0.5, 0.01, 3), (0.9, 0.6, 65_000), (0.1, 4.0, u32::MAX)] {
         assert!(of(rate, z, releases) > 1e3);
@@ -185,7 +187,7 @@ proptest! {
         let (mut paid, mut released) = (0.0, Vec::new());
         for (kind, count) in jobs {
             let noise = noise(kinds[kind].0, kinds[kind].1);
-            paid += limit.price(&noise, 60).unwrap().of(count);
+            paid += limit.price(&noise, 60).unwrap().total_for(count);
             released.push((noise, count));
         }
         let (epsilon, needed) = (limit.epsilon(paid, delta), composed(&released, delta));

@@ -12,32 +12,32 @@ use super::super::LossMechanism;
 use super::super::grid::LossGrid;
 use super::super::mechanism::Direction;
 use super::SampledNoise;
-use super::law::{WHOLE, coarser, composed, of_release, repeated};
+use super::law::{JOB_RESOLUTION, coarsen, compose_losses, release_loss, self_compose};
 use super::normal::hockey_stick;
 use crate::accountant::functions::exp;
 use crate::error::DpError;
 
 /// Share of delta allowed for truncated losses.
-const RARE: f64 = 1e-3;
+const TRUNCATION_DELTA_SHARE: f64 = 1e-3;
 /// Relative width at which the search for epsilon stops. The upper end is returned.
 const PRECISION: f64 = 1e-8;
 /// Relative error of sums over a loss distribution, per release.
 const ROUNDING: f64 = 1e-11;
 /// Upper end of the search for epsilon.
-const MOST: f64 = 1e4;
+const MAX_EPSILON: f64 = 1e4;
 
 /// An epsilon that is computed once. Concurrent callers wait for the result.
-type Shared = Arc<OnceLock<Option<f64>>>;
+type CachedEpsilon = Arc<OnceLock<Option<f64>>>;
 
 /// Cached epsilons, keyed by the bits of all inputs. A job's epsilon is needed whenever its plan is derived.
-static KNOWN: Mutex<BTreeMap<Vec<u64>, Shared>> = Mutex::new(BTreeMap::new());
+static EPSILON_CACHE: Mutex<BTreeMap<Vec<u64>, CachedEpsilon>> = Mutex::new(BTreeMap::new());
 
 /// Maximum number of cached epsilons.
-const MOST_KNOWN: usize = 4096;
+const MAX_CACHED_EPSILONS: usize = 4096;
 
 /// The privacy loss of all releases of a job.
 #[derive(Debug, Clone)]
-pub struct WholeLoss {
+pub struct JobLoss {
     /// All releases without subsampling, combined into one Gaussian release with noise multiplier `1 / mu`.
     mu: f64,
     /// The subsampled releases, with their counts.
@@ -48,7 +48,7 @@ pub struct WholeLoss {
     rounding: f64,
 }
 
-impl WholeLoss {
+impl JobLoss {
     /// Creates the loss of the given `(noise, count)` releases. `delta` should be close to the delta at which epsilon
     /// will be computed.
     ///
@@ -66,17 +66,17 @@ impl WholeLoss {
                 all += f64::from(*count);
             }
         }
-        let rare = RARE * delta / f64::max(all, 1.0);
+        let rare = TRUNCATION_DELTA_SHARE * delta / f64::max(all, 1.0);
         Ok(Self { mu: precision.sqrt(), sampled, rare, rounding: exp(ROUNDING * (all + 1.0)) })
     }
 
     /// Returns the smallest epsilon at `delta`, rounded upwards, or `None` if the losses are too large for any grid.
     pub fn epsilon(&self, delta: f64) -> Option<f64> {
-        *self.known(delta).get_or_init(|| self.search(delta))
+        *self.cache_entry(delta).get_or_init(|| self.search(delta))
     }
 
     /// Returns the cache entry for an epsilon, creating it if necessary.
-    fn known(&self, delta: f64) -> Shared {
+    fn cache_entry(&self, delta: f64) -> CachedEpsilon {
         let Self { mu, ref sampled, rare, rounding } = *self;
         let kinds = sampled.iter().flat_map(|&(noise, count)| {
             let SampledNoise { sampling_rate, noise_multiplier } = noise;
@@ -84,19 +84,20 @@ impl WholeLoss {
         });
         let terms = [delta, mu, rare, rounding].into_iter().chain(kinds);
         let key: Vec<u64> = terms.map(f64::to_bits).collect();
-        let Ok(mut known) = KNOWN.lock() else { return Shared::default() };
-        if known.len() >= MOST_KNOWN && !known.contains_key(&key) {
-            known.clear();
+        let Ok(mut cache) = EPSILON_CACHE.lock() else { return CachedEpsilon::default() };
+        if cache.len() >= MAX_CACHED_EPSILONS && !cache.contains_key(&key) {
+            cache.clear();
         }
-        Arc::clone(known.entry(key).or_default())
+        Arc::clone(cache.entry(key).or_default())
     }
 
     fn search(&self, delta: f64) -> Option<f64> {
         let sides = [Direction::Remove, Direction::Add];
-        let laws: Vec<_> = sides.into_iter().filter_map(|side| self.law(side)).collect();
-        let fits = |epsilon: f64| match laws.is_empty() {
+        let plds: Vec<_> =
+            sides.into_iter().filter_map(|side| self.loss_distribution(side)).collect();
+        let fits = |epsilon: f64| match plds.is_empty() {
             true => hockey_stick(self.mu, epsilon).high <= delta,
-            false => laws.iter().all(|law| self.delta(law, epsilon) <= delta),
+            false => plds.iter().all(|pld| self.delta(pld, epsilon) <= delta),
         };
         if fits(0.0) {
             return Some(0.0);
@@ -104,7 +105,7 @@ impl WholeLoss {
         let (mut low, mut high) = (0.0, 1.0);
         while !fits(high) {
             (low, high) = (high, 2.0 * high);
-            if high > MOST {
+            if high > MAX_EPSILON {
                 return None;
             }
         }
@@ -116,31 +117,35 @@ impl WholeLoss {
     }
 
     /// The loss of all sampled releases against one neighbour, if there are any.
-    fn law(&self, direction: Direction) -> Option<LossGrid> {
+    fn loss_distribution(&self, direction: Direction) -> Option<LossGrid> {
         let of_kind = |(noise, count): &(SampledNoise, u32)| {
-            repeated(&of_release(noise, direction, (self.rare, 1.0), WHOLE), *count, WHOLE)
+            self_compose(
+                &release_loss(noise, direction, (self.rare, 1.0), JOB_RESOLUTION),
+                *count,
+                JOB_RESOLUTION,
+            )
         };
         self.sampled.iter().map(of_kind).reduce(|a, b| {
-            let (a, b) = (spread(a.clone(), b.step), spread(b, a.step));
-            composed(&a, &b)
+            let (a, b) = (coarsen_to(a.clone(), b.step), coarsen_to(b, a.step));
+            compose_losses(&a, &b)
         })
     }
 
     /// Returns delta for one direction's loss distribution, at an epsilon of at least 0.
-    fn delta(&self, law: &LossGrid, epsilon: f64) -> f64 {
+    fn delta(&self, pld: &LossGrid, epsilon: f64) -> f64 {
         let noise = |epsilon: f64| hockey_stick(self.mu, epsilon).high;
-        let losses = (law.first..).map(|index| index as f64 * law.step).zip(&law.mass);
-        losses.fold(law.infinity, |sum, (loss, mass)| sum + mass * noise(epsilon - loss))
+        let losses = (pld.first..).map(|index| index as f64 * pld.step).zip(&pld.mass);
+        losses.fold(pld.infinity, |sum, (loss, mass)| sum + mass * noise(epsilon - loss))
             * self.rounding
     }
 }
 
 /// Coarsens a distribution until its spacing is at least `step`.
-fn spread(mut law: LossGrid, step: f64) -> LossGrid {
-    while law.step < step {
-        law = coarser(&law);
+fn coarsen_to(mut pld: LossGrid, step: f64) -> LossGrid {
+    while pld.step < step {
+        pld = coarsen(&pld);
     }
-    law
+    pld
 }
 
 #[cfg(test)]
@@ -152,7 +157,7 @@ mod tests {
     }
 
     fn epsilon(releases: &[(SampledNoise, u32)], delta: f64) -> f64 {
-        WholeLoss::new(releases, delta).unwrap().epsilon(delta).unwrap()
+        JobLoss::new(releases, delta).unwrap().epsilon(delta).unwrap()
     }
 
     /// (sampling rate, noise multiplier, releases, delta, epsilon, how far above it), epsilon from dp-accounting 0.6.
@@ -212,17 +217,17 @@ mod tests {
             ([(noise(0.1, 2.0), 11), all], 1e-6, 1e-6),
             ([sampled, (noise(1.0, 20.0), 4)], 1e-6, 1e-6),
         ] {
-            let loss = WholeLoss::new(&releases, planned).unwrap();
+            let loss = JobLoss::new(&releases, planned).unwrap();
             assert_eq!([loss.epsilon(asked), loss.epsilon(asked)], [loss.search(asked); 2]);
         }
     }
 
     #[test]
     fn what_no_grid_holds_has_no_epsilon_and_nonsense_is_refused() {
-        let huge = WholeLoss::new(&[(noise(0.5, 0.05), 200)], 1e-6).unwrap();
+        let huge = JobLoss::new(&[(noise(0.5, 0.05), 200)], 1e-6).unwrap();
         assert_eq!(huge.epsilon(1e-6), None);
         for bad in [noise(0.0, 1.0), noise(0.1, 0.0), noise(1.0, f64::NAN)] {
-            assert!(WholeLoss::new(&[(bad, 1)], 1e-6).is_err());
+            assert!(JobLoss::new(&[(bad, 1)], 1e-6).is_err());
         }
     }
 }

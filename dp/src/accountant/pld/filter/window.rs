@@ -37,18 +37,18 @@ impl Window {
     /// Bounds the curve before a release with loss distribution `pld`, given that `values` bounds everything after it:
     /// the mean of `H(e - loss)`. The result is an upper bound, because the chord from `x = 0` to the lowest point lies
     /// above the curve, and the curve does not increase beyond the highest point.
-    pub fn before(self, law: &LossGrid, values: &[f64]) -> Vec<f64> {
-        let length = law.mass.len() as i64;
-        let below = (law.first + length - 1).max(0);
-        let above = (-law.first).max(0);
+    pub fn prepend_release(self, pld: &LossGrid, values: &[f64]) -> Vec<f64> {
+        let length = pld.mass.len() as i64;
+        let below = (pld.first + length - 1).max(0);
+        let above = (-pld.first).max(0);
         let (lowest, highest) = (values.first().copied(), values.last().copied());
         let rest = 1.0 - lowest.unwrap_or(1.0).min(1.0);
         let chord =
             (1..=below).rev().map(|distance| 1.0 - rest * exp(-(distance as f64) * self.step));
         let beyond = (0..above).map(|_| highest.unwrap_or(1.0));
         let wide: Vec<f64> = chord.chain(values.iter().copied()).chain(beyond).collect();
-        let mut sums = vec![law.infinity; values.len()];
-        for (index, mass) in (law.first..).zip(&law.mass) {
+        let mut sums = vec![pld.infinity; values.len()];
+        for (index, mass) in (pld.first..).zip(&pld.mass) {
             let from = (below - index) as usize;
             for (sum, value) in sums.iter_mut().zip(&wide[from..]) {
                 *sum += mass * value;
@@ -62,7 +62,7 @@ impl Window {
     ///
     /// Between two points, the values lie below their chord. The limit is convex, so it lies above the extended chords
     /// of the two adjacent intervals. These cross once, and the values' chord is compared at the crossing.
-    pub fn stays_below(self, values: &[f64], limit: &[Bounds], everywhere: f64) -> bool {
+    pub fn stays_below(self, values: &[f64], limit: &[Bounds], limit_floor: f64) -> bool {
         // Distances in exp(e), relative to the current point: to the previous point, to the next, and from the next to
         // the one after it.
         let (back, on) = (-exp_m1(-self.step), exp_m1(self.step));
@@ -85,14 +85,14 @@ impl Window {
             value + (following - value) / on * crossing <= here.low + left * crossing
         };
         let end = values.len().checked_sub(2).and_then(|end| values.get(end));
-        end.is_some_and(|end| *end <= everywhere) && intervals.all(below)
+        end.is_some_and(|end| *end <= limit_floor) && intervals.all(below)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::GaussianLimit;
-    use super::super::normal::{Disclosed, hockey_stick};
+    use super::super::normal::{PrivacyProfile, hockey_stick};
     use super::*;
 
     fn exactly(value: f64) -> Bounds {
@@ -103,8 +103,8 @@ mod tests {
     fn before_a_release_is_the_mean_over_its_loss() {
         let window = Window::new(0.5, -2.0, 3.0);
         let after = window.curve(|epsilon| hockey_stick(1.0, epsilon).high);
-        let law = LossGrid { step: 0.5, first: -1, mass: vec![0.3, 0.0, 0.0, 0.6], infinity: 0.1 };
-        let before = window.before(&law, &after);
+        let pld = LossGrid { step: 0.5, first: -1, mass: vec![0.3, 0.0, 0.0, 0.6], infinity: 0.1 };
+        let before = window.prepend_release(&pld, &after);
         assert_eq!(before.len(), after.len());
         for (i, found) in before.iter().enumerate().take(after.len() - 1).skip(2) {
             let exact = 0.3 * after[i + 1] + 0.6 * after[i - 2] + 0.1;
@@ -119,7 +119,8 @@ mod tests {
     #[test]
     fn a_curve_is_compared_between_the_points_too() {
         let limit = |failure| GaussianLimit { mu_squared: 1.0, failure, leak: 0.0, decay: 3.0 };
-        let (all, less) = (Disclosed::new(&limit(1e-6), 0.5), Disclosed::new(&limit(0.7e-6), 0.5));
+        let (all, less) =
+            (PrivacyProfile::new(&limit(1e-6), 0.5), PrivacyProfile::new(&limit(0.7e-6), 0.5));
         for step in [0.3, 0.01] {
             let (window, start) = Window::new(step, -1.0, 6.0).positive_part();
             assert!(start > 0 && window.curve(|epsilon| epsilon)[1] == 0.0);

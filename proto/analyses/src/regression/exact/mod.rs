@@ -38,7 +38,7 @@ struct Evaluation {
 
 /// The best point so far, and the Newton step from it.
 #[derive(Debug, Clone)]
-struct Accepted {
+struct AcceptedStep {
     point: Point,
     evaluation: Evaluation,
     risk_sets: Vec<RiskSet>,
@@ -51,7 +51,7 @@ struct Iteration {
     /// The point of the next round, with the risk sets that are predicted there.
     point: Point,
     risk_sets: Vec<RiskSet>,
-    accepted: Option<Accepted>,
+    accepted: Option<AcceptedStep>,
     /// The share of the accepted step that leads to `point`.
     step_length: f64,
     steps: usize,
@@ -280,7 +280,7 @@ impl Iteration {
         let length =
             if design.family == Family::Linear { 1.0 } else { self.limit_step(design, &step) };
         self.risk_sets.clone_from(&risk_sets);
-        self.accepted = Some(Accepted {
+        self.accepted = Some(AcceptedStep {
             point: self.point.clone(),
             evaluation,
             risk_sets,

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::terms::{Terms, Use, split};
+use super::terms::{Terms, UseTerm, split_code};
 use super::{Research, Study};
 
 /// How a study's purpose fits a dataset's terms.
@@ -16,29 +16,29 @@ pub enum Fit {
     /// The terms permit the study.
     Fits,
     /// These terms need human review, one per line: `IRB: with an ethics committee's approval`.
-    Person(Vec<String>),
+    NeedsReview(Vec<String>),
     /// These terms exclude the study, one per line.
     Excluded(Vec<String>),
 }
 
 /// The outcome of checking one code against a study.
-enum Says {
+enum CodeOutcome {
     Yes,
     Ask,
     No,
 }
 
-use Says::{Ask, No, Yes};
+use CodeOutcome::{Ask, No, Yes};
 
 /// Checks a study against a dataset's terms.
 #[must_use]
 pub fn fit(terms: &Terms, study: &Study) -> Fit {
     let (mut ask, mut no) = (Vec::new(), Vec::new());
     let mut codes = terms.uses().into_iter();
-    let permission = codes.next().map(|code| (permits(&code.code, study), code));
-    let modifiers = codes.map(|code| (modifies(&code.code, study), code));
-    for (says, Use { code, words, .. }) in permission.into_iter().chain(modifiers) {
-        match says {
+    let permission = codes.next().map(|code| (check_permission(&code.code, study), code));
+    let modifiers = codes.map(|code| (check_modifier(&code.code, study), code));
+    for (outcome, UseTerm { code, words, .. }) in permission.into_iter().chain(modifiers) {
+        match outcome {
             Yes => {}
             Ask => ask.push(format!("{code}: {words}")),
             No => no.push(format!("{code}: {words}")),
@@ -46,15 +46,15 @@ pub fn fit(terms: &Terms, study: &Study) -> Fit {
     }
     match (no.is_empty(), ask.is_empty()) {
         (false, _) => Fit::Excluded(no),
-        (true, false) => Fit::Person(ask),
+        (true, false) => Fit::NeedsReview(ask),
         (true, true) => Fit::Fits,
     }
 }
 
 /// Checks the permission code.
-fn permits(written: &str, study: &Study) -> Says {
+fn check_permission(written: &str, study: &Study) -> CodeOutcome {
     let Some(research) = study.kind() else { return No };
-    match (split(written), research) {
+    match (split_code(written), research) {
         (("NRES" | "GRU", _), _) => Yes,
         (("HMB", _), Research::Health | Research::Disease(_)) => Yes,
         (("DS", Some(disease)), Research::Disease(other)) if disease == other => Yes,
@@ -68,10 +68,10 @@ fn permits(written: &str, study: &Study) -> Says {
 }
 
 /// Checks a modifier code.
-fn modifies(written: &str, study: &Study) -> Says {
+fn check_modifier(written: &str, study: &Study) -> CodeOutcome {
     let no_if = |excluded: bool| if excluded { No } else { Yes };
     let research = study.kind();
-    match split(written) {
+    match split_code(written) {
         ("NCU", _) => no_if(study.commercial),
         // Non-profit status needs human review.
         ("NPUNCU" | "NPU", _) => {
@@ -91,10 +91,12 @@ fn modifies(written: &str, study: &Study) -> Says {
                 Ask
             }
         }
-        ("TS", Some(months)) => match months.parse().ok().and_then(|n| later(&study.asked.on, n)) {
-            Some(last) => no_if(study.until > last),
-            None => Ask,
-        },
+        ("TS", Some(months)) => {
+            match months.parse().ok().and_then(|n| add_months(&study.asked.on, n)) {
+                Some(last) => no_if(study.until > last),
+                None => Ask,
+            }
+        }
         // This modifier only widens the permission.
         ("CC", _) => Yes,
         _ => Ask,
@@ -102,7 +104,7 @@ fn modifies(written: &str, study: &Study) -> Says {
 }
 
 /// Adds months to a `YYYY-MM-DD` date. The day may not exist in the resulting month, which is harmless for comparisons.
-fn later(day: &str, months: u32) -> Option<String> {
+fn add_months(day: &str, months: u32) -> Option<String> {
     let year: u32 = day.get(..4)?.parse().ok()?;
     let month: u32 = day.get(5..7)?.parse().ok()?;
     let months = (year * 12 + month).checked_sub(1)?.checked_add(months)?;
@@ -125,13 +127,13 @@ pub struct InheritedTerms {
 
 impl InheritedTerms {
     /// Combines the terms of several datasets.
-    pub fn of<'a>(all: impl IntoIterator<Item = &'a Terms>) -> Self {
+    pub fn combine<'a>(all: impl IntoIterator<Item = &'a Terms>) -> Self {
         let (mut permissions, mut modifiers) = (BTreeSet::new(), BTreeSet::new());
         let mut months: Option<u32> = None;
         for terms in all {
             permissions.insert(terms.permission.clone());
             for written in &terms.modifiers {
-                match split(written) {
+                match split_code(written) {
                     ("TS", Some(limit)) => {
                         let limit = limit.parse().unwrap_or(0);
                         months = Some(months.map_or(limit, |least| least.min(limit)));
@@ -142,7 +144,7 @@ impl InheritedTerms {
         }
         modifiers.extend(months.map(|months| format!("TS:{months}")));
         // Drop permissions that a narrower one implies.
-        let has = |code: &str| permissions.iter().any(|written| split(written).0 == code);
+        let has = |code: &str| permissions.iter().any(|written| split_code(written).0 == code);
         let (disease, health, ancestry) = (has("DS"), has("HMB"), has("POA"));
         let general = has("GRU");
         permissions.retain(|written| match written.as_str() {
@@ -159,7 +161,7 @@ impl InheritedTerms {
 
     /// Every code with its meaning, permissions first.
     #[must_use]
-    pub fn uses(&self) -> Vec<Use> {
+    pub fn uses(&self) -> Vec<UseTerm> {
         let mut all = Vec::new();
         for permission in &self.permissions {
             let terms = Terms { permission: permission.clone(), modifiers: Vec::new() };
@@ -173,7 +175,7 @@ impl InheritedTerms {
 
     /// Describes all terms in one line.
     #[must_use]
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         self.uses().into_iter().map(|one| one.words).collect::<Vec<_>>().join("; ")
     }
 }

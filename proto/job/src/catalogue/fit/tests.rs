@@ -1,6 +1,6 @@
 //! Tests every code against every relevant study purpose.
 
-use super::super::Asked;
+use super::super::StudyRequester;
 use super::*;
 use crate::Operation;
 
@@ -19,7 +19,7 @@ fn study(research: &str) -> Study {
         until: "2027-06-30".into(),
         project: None,
         charter: false,
-        asked: Asked { by: "researcher/ada".into(), on: "2026-12-21".into() },
+        asked: StudyRequester { by: "researcher/ada".into(), on: "2026-12-21".into() },
     }
 }
 
@@ -31,7 +31,7 @@ fn terms(permission: &str, modifiers: &[&str]) -> Terms {
 fn word(fit: &Fit) -> &'static str {
     match fit {
         Fit::Fits => "fits",
-        Fit::Person(_) => "person",
+        Fit::NeedsReview(_) => "person",
         Fit::Excluded(_) => "no",
     }
 }
@@ -81,7 +81,7 @@ fn each_condition_is_held_against_what_it_speaks_of() {
 
 #[test]
 fn a_model_inherits_the_narrowest_permission_and_every_condition() {
-    let of = |all: &[Terms]| InheritedTerms::of(all);
+    let of = |all: &[Terms]| InheritedTerms::combine(all);
     let some = of(&[
         terms("NRES", &[]),
         terms("GRU", &["NCU", "TS:12"]),
@@ -90,11 +90,11 @@ fn a_model_inherits_the_narrowest_permission_and_every_condition() {
     assert_eq!(some.permissions, ["HMB"]);
     assert_eq!(some.modifiers, ["IRB", "NCU", "TS:6"]);
     assert_eq!(
-        some.words(),
+        some.describe(),
         "health, medical and biomedical research; with an ethics committee's approval; no commercial use; for 6 months"
     );
     let diseases = of(&[terms("DS:MONDO:1", &[]), terms("DS:MONDO:2", &[]), terms("HMB", &[])]);
     assert_eq!(diseases.permissions, ["DS:MONDO:1", "DS:MONDO:2"], "a use has to fit both");
-    assert_eq!(of(&[terms("NRES", &[])]).words(), "no restriction");
+    assert_eq!(of(&[terms("NRES", &[])]).describe(), "no restriction");
     assert_eq!(of(&[]), InheritedTerms::default());
 }

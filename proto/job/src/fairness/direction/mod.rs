@@ -11,9 +11,11 @@
 use std::f64::consts::SQRT_2;
 
 use super::clipping::Clipping;
-use super::constants::{CLIP, DOUBLINGS, LEAST_RIDGE, MAIN, MARGIN, SIDE};
+use super::constants::{
+    MAX_RIDGE_DOUBLINGS, MAX_SCORE, MIN_RIDGE, PRIMARY_WEIGHT, RIDGE_MARGIN, SECONDARY_WEIGHT,
+};
 use super::gate::Gap;
-use super::solve::{Root, product};
+use super::solve::{Cholesky, product};
 use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
@@ -39,20 +41,20 @@ pub(super) struct Inputs {
 
 /// The solved direction `H^-1 g` and its score bound.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Along {
+pub(super) struct Influence {
     pub(super) direction: Vec<f64>,
     /// Bound on the absolute value of a score.
-    pub(super) most: f64,
+    pub(super) max_score: f64,
 }
 
 impl Direction {
     /// Prepares the round for a job with attribution; `None` before the fairness round or if there is no gap to
     /// explain.
-    pub(crate) fn after(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
+    pub(crate) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
         let (gate, sums) = plan.gate.as_ref().zip(state.kept_sums.as_ref())?;
         let gap = gate.gap(sums.first()?).filter(|_| gate.spec.attribution)?;
         let holdout = spec.evaluation?.holdout;
-        let clipping = Clipping::of(spec, plan, state);
+        let clipping = Clipping::from_state(spec, plan, state);
         Some(Self { gap, width: width(spec)?, holdout, clipping })
     }
 
@@ -60,7 +62,7 @@ impl Direction {
     pub(crate) fn coordinates(spec: &JobSpec) -> Option<usize> {
         spec.fairness.as_ref().filter(|fairness| fairness.attribution)?;
         let width = width(spec)?;
-        Some(products(width) + width)
+        Some(triangle_len(width) + width)
     }
 
     /// Returns the number of last-layer inputs, including the trailing 1.
@@ -78,10 +80,10 @@ impl Direction {
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
         // The sensitivity bound holds: the outer product has norm 1, and is scaled by `PRIMARY_WEIGHT` and a curvature
         // of at most 1. The label only determines whether it is added.
-        if self.kept(&inputs, p, label) < 1.0 {
+        if self.clip_factor(&inputs, p, label) < 1.0 {
             return;
         }
-        let (x, weight) = (inputs.scaled, MAIN * curvature);
+        let (x, weight) = (inputs.scaled, PRIMARY_WEIGHT * curvature);
         let mut rest = out;
         for (i, one) in x.iter().enumerate() {
             let Some((row, further)) = rest.split_at_mut_checked(x.len() - i) else { return };
@@ -99,20 +101,20 @@ impl Direction {
     /// Adds a record to the gap's gradient if its group and label are relevant: see [`Self::add_training`]. `groups`
     /// has a byte for each column of groups, as in [`Cells::add`](super::Cells::add).
     pub fn add_held_out(&self, groups: &[u8], label: bool, x: &[f32], p: f64, out: &mut [f64]) {
-        let is_meant = self.gap.label.is_none_or(|wanted| wanted == label);
-        let Some(side) = self.gap.side(groups).filter(|_| is_meant) else { return };
+        let is_relevant = self.gap.label.is_none_or(|wanted| wanted == label);
+        let Some(side) = self.gap.side(groups).filter(|_| is_relevant) else { return };
         let Some((inputs, curvature)) = self.inputs(x).zip(curvature(p)) else { return };
-        let share = self.gap.fewest() / self.gap.records[side];
+        let share = self.gap.smaller_group_size() / self.gap.records[side];
         let sign = if side == 0 { 1.0 } else { -1.0 };
-        let weight = sign * SIDE * share * curvature;
-        let gradient = out.iter_mut().skip(products(self.width));
+        let weight = sign * SECONDARY_WEIGHT * share * curvature;
+        let gradient = out.iter_mut().skip(triangle_len(self.width));
         gradient.zip(inputs.scaled).for_each(|(to, value)| *to += weight * value);
     }
 
-    /// The part of a record's gradient that training keeps: see [`Clipping::kept`].
-    pub(super) fn kept(&self, inputs: &Inputs, p: f64, label: bool) -> f64 {
+    /// The part of a record's gradient that training keeps: see [`Clipping::clip_factor`].
+    pub(super) fn clip_factor(&self, inputs: &Inputs, p: f64, label: bool) -> f64 {
         let error = p - f64::from(u8::from(label));
-        self.clipping.map_or(1.0, |clipping| clipping.kept(error, inputs.length))
+        self.clipping.map_or(1.0, |clipping| clipping.clip_factor(error, inputs.length))
     }
 
     /// Normalises the inputs; `None` if they have the wrong width or are not finite.
@@ -128,30 +130,33 @@ impl Direction {
 
     /// Solves for the direction from a sum with noise standard deviation `sigma` per value. `None` if there is no
     /// usable solution.
-    pub(super) fn solve(&self, sum: &[f64], sigma: f64) -> Option<Along> {
-        let (mut rest, gradient) = sum.split_at_checked(products(self.width))?;
+    pub(super) fn solve(&self, sum: &[f64], sigma: f64) -> Option<Influence> {
+        let (mut rest, gradient) = sum.split_at_checked(triangle_len(self.width))?;
         let (mut matrix, mut trace) = (Vec::with_capacity(self.width), 0.0);
         for i in 0..self.width {
             let (row, further) = rest.split_at_checked(self.width - i)?;
             let (diagonal, others) = row.split_first()?;
-            let others = others.iter().map(|value| value / (MAIN * SQRT_2));
-            let row: Vec<f64> = [diagonal / MAIN].into_iter().chain(others).collect();
-            trace += diagonal / MAIN;
+            let others = others.iter().map(|value| value / (PRIMARY_WEIGHT * SQRT_2));
+            let row: Vec<f64> = [diagonal / PRIMARY_WEIGHT].into_iter().chain(others).collect();
+            trace += diagonal / PRIMARY_WEIGHT;
             matrix.push(row);
             rest = further;
         }
         let trace = trace.max(1.0);
         // The matrix is that of all records, and the model was trained on those that are not held out.
-        let each = self.holdout / ((1.0 - self.holdout) * self.gap.fewest()) / SIDE;
+        let each = self.holdout
+            / ((1.0 - self.holdout) * self.gap.smaller_group_size())
+            / SECONDARY_WEIGHT;
         let gradient: Vec<f64> = gradient.iter().map(|value| value * each).collect();
-        let noise = sigma / MAIN * ((2.0 * self.width as f64).sqrt() + MARGIN);
-        let mut ridge = noise.max(LEAST_RIDGE * trace);
-        let largest = self.clipping.map_or(CLIP, |clipping| clipping.largest_score());
-        for _ in 0..=DOUBLINGS {
-            if let Some(direction) = refined(&matrix, ridge, &gradient) {
+        let noise = sigma / PRIMARY_WEIGHT * ((2.0 * self.width as f64).sqrt() + RIDGE_MARGIN);
+        let mut ridge = noise.max(MIN_RIDGE * trace);
+        let largest = self.clipping.map_or(MAX_SCORE, |clipping| clipping.max_score());
+        for _ in 0..=MAX_RIDGE_DOUBLINGS {
+            if let Some(direction) = solve_refined(&matrix, ridge, &gradient) {
                 let square: f64 = direction.iter().zip(&gradient).map(|(d, g)| d * g).sum();
-                let most = largest * (square / trace).sqrt();
-                return (most.is_finite() && most > 0.0).then_some(Along { direction, most });
+                let max_score = largest * (square / trace).sqrt();
+                return (max_score.is_finite() && max_score > 0.0)
+                    .then_some(Influence { direction, max_score });
             }
             ridge *= 2.0;
         }
@@ -160,11 +165,11 @@ impl Direction {
 }
 
 /// Solves the ridge system with one step of iterative refinement, which removes most of the shrinkage.
-fn refined(matrix: &[Vec<f64>], ridge: f64, right: &[f64]) -> Option<Vec<f64>> {
-    let root = Root::of(matrix, ridge)?;
-    let first = root.solve(right)?;
+fn solve_refined(matrix: &[Vec<f64>], ridge: f64, right: &[f64]) -> Option<Vec<f64>> {
+    let factor = Cholesky::factorise(matrix, ridge)?;
+    let first = factor.solve(right)?;
     let left = right.iter().zip(product(matrix, &first)).map(|(right, product)| right - product);
-    let second = root.solve(&left.collect::<Vec<f64>>())?;
+    let second = factor.solve(&left.collect::<Vec<f64>>())?;
     Some(first.iter().zip(second).map(|(first, second)| first + second).collect())
 }
 
@@ -174,7 +179,7 @@ fn width(spec: &JobSpec) -> Option<usize> {
 }
 
 /// Returns the size of the upper triangle of a `width` by `width` matrix.
-fn products(width: usize) -> usize {
+fn triangle_len(width: usize) -> usize {
     width * (width + 1) / 2
 }
 

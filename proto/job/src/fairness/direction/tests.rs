@@ -45,7 +45,7 @@ fn largest_norm(direction: &Direction) -> f64 {
         };
         let x = [0, 1, 2].map(&mut input);
         let p = [0.0, 0.5, 1.0, f64::NAN, 0.3][i % 5];
-        let mut sum = vec![0.0; products(4) + 4];
+        let mut sum = vec![0.0; triangle_len(4) + 4];
         direction.add_training(i % 7 < 5, &x, p, &mut sum);
         direction.add_held_out(&[(i % 4) as u8], i % 7 < 5, &x, p, &mut sum);
         let norm = sum.iter().map(|v| v * v).sum::<f64>().sqrt();
@@ -61,19 +61,19 @@ fn a_record_that_training_clips_does_not_bend_the_loss_and_still_moves_the_gap()
     let clipped = Direction { clipping: CLIPPING, ..direction([40.0, 60.0]) };
     let (x, p) = ([1.0, -1.0, 1.0], 0.8);
     for (label, is_left_out) in [(false, true), (true, false)] {
-        let (mut sum, mut whole) = (vec![0.0; products(4) + 4], vec![0.0; products(4) + 4]);
+        let (mut sum, mut whole) = (vec![0.0; triangle_len(4) + 4], vec![0.0; triangle_len(4) + 4]);
         clipped.add_training(label, &x, p, &mut sum);
         direction([40.0, 60.0]).add_training(label, &x, p, &mut whole);
         assert!(whole.iter().any(|value| *value != 0.0));
         assert_eq!(sum.iter().all(|value| *value == 0.0), is_left_out, "{label}");
         assert!(is_left_out || sum == whole);
     }
-    let mut sum = vec![0.0; products(4) + 4];
+    let mut sum = vec![0.0; triangle_len(4) + 4];
     let far = Direction { gap: Gap { label: None, ..clipped.gap }, ..clipped };
     far.add_held_out(&[1], false, &x, p, &mut sum);
     // 0.6 * 4 p (1 - p) / 2 in each input, for a group that is the smaller one.
     let wanted = [0.192, -0.192, 0.192, 0.192];
-    let gradient = sum.iter().skip(products(4));
+    let gradient = sum.iter().skip(triangle_len(4));
     assert!(gradient.zip(wanted).all(|(found, wanted)| (found - wanted).abs() < 1e-12), "{sum:?}");
 }
 
@@ -94,7 +94,7 @@ fn plain_solve(mut matrix: Vec<Vec<f64>>, mut right: Vec<f64>) -> Vec<f64> {
 #[test]
 fn the_direction_of_a_table_is_that_of_a_plain_solve() {
     let (direction, mut uniform) = (direction([40.0, 60.0]), uniform(5));
-    let mut sum = vec![0.0; products(4) + 4];
+    let mut sum = vec![0.0; triangle_len(4) + 4];
     let (mut matrix, mut gradient) = (vec![vec![0.0; 4]; 4], vec![0.0; 4]);
     for i in 0..500 {
         let x = [0, 1, 2].map(|_| (uniform() * 4.0 - 1.0) as f32);
@@ -122,12 +122,12 @@ fn the_direction_of_a_table_is_that_of_a_plain_solve() {
     }
     // With noise, the same sum gives a weaker but still valid direction.
     let noisy = direction.solve(&sum, 50.0).unwrap();
-    let length = |along: &Along| along.direction.iter().map(|v| v * v).sum::<f64>();
-    assert!(length(&noisy) < length(&found) && noisy.most > 0.0);
+    let length = |along: &Influence| along.direction.iter().map(|v| v * v).sum::<f64>();
+    assert!(length(&noisy) < length(&found) && noisy.max_score > 0.0);
     // 2 / sqrt(1 + 3) in the place of 1.5.
     let clipped = Direction { clipping: CLIPPING, ..direction.clone() }.solve(&sum, 0.0).unwrap();
     assert!(
-        (clipped.most * 1.5 / found.most - 1.0).abs() < 1e-12
+        (clipped.max_score * 1.5 / found.max_score - 1.0).abs() < 1e-12
             && clipped.direction == found.direction
     );
     assert!(direction.solve(&vec![0.0; sum.len()], 1.0).is_none());

@@ -9,9 +9,9 @@ use super::cells::{Cells, Counts};
 use super::explanation;
 use super::figures::{GroupFigures, figures};
 use super::pair::{Pair, Verdict};
-use super::rates::{Rate, Source, TooFew};
+use super::rates::{Rate, RateParameters, TooFewRecords};
 use super::spec::{FairnessSpec, GateSpec};
-use crate::evaluation::{Interval, deviations, deviations_by};
+use crate::evaluation::{Interval, z_score, z_score_with};
 use crate::spec::GroupSpec;
 
 /// The criteria and parameters needed to evaluate a fairness sum.
@@ -31,7 +31,7 @@ pub struct Gate {
 /// The result of a job's fairness round.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Checked {
+pub struct GateResult {
     /// The worst verdict of all criteria.
     pub verdict: Verdict,
     /// The result of each criterion, in the job's order.
@@ -71,23 +71,23 @@ pub(super) struct Gap {
 }
 
 /// A gate criterion with the comparisons that decide it.
-pub(super) struct Line<'a> {
+pub(super) struct Criterion<'a> {
     pub(super) spec: &'a GateSpec,
     column: usize,
     pub(super) groups: &'a GroupSpec,
     /// Among the pairs with the worst verdict, the one that exceeds the bound most.
     pub(super) worst: Option<Pair>,
     /// Groups that cannot be compared.
-    pub(super) few: Vec<(usize, TooFew)>,
+    pub(super) small_groups: Vec<(usize, TooFewRecords)>,
 }
 
 impl Gate {
     /// Evaluates the gate on a fairness sum.
     #[must_use]
-    pub fn judge(&self, sum: &[i64]) -> Checked {
+    pub fn evaluate(&self, sum: &[i64]) -> GateResult {
         let records = self.in_records(sum);
         let lines = self.lines(&records);
-        let said = |line: &Line<'_>| {
+        let to_result = |line: &Criterion<'_>| {
             let names = line.groups.names();
             let name = |group: usize| names.get(group).cloned().unwrap_or_default();
             GateLine {
@@ -95,23 +95,23 @@ impl Gate {
                 verdict: line.verdict(),
                 value: line.worst.map(|pair| pair.interval),
                 groups: line.worst.map(|pair| (name(pair.low), name(pair.high))),
-                why: explanation::why(line, &name, self.spec.noise_multiplier),
+                why: explanation::explain_verdict(line, &name, self.spec.noise_multiplier),
             }
         };
-        let verdict = lines.iter().map(Line::verdict).max();
-        Checked {
+        let verdict = lines.iter().map(Criterion::verdict).max();
+        GateResult {
             verdict: verdict.unwrap_or(Verdict::Inconclusive),
-            lines: lines.iter().map(said).collect(),
-            figures: figures(&self.groups, &self.cells(), &records, &self.source(deviations(1))),
+            lines: lines.iter().map(to_result).collect(),
+            figures: figures(&self.groups, &self.cells(), &records, &self.source(z_score(1))),
         }
     }
 
     /// Returns, for each criterion, the minimum number of relevant held-out records per group. No model passes if any
     /// group has fewer.
-    pub fn needed(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
-        let source = self.source(deviations(1));
-        let of_nobody = move |metric| Rate::of(metric, &Counts::default(), &source).err();
-        self.spec.gate.iter().filter_map(move |line| Some((line, of_nobody(line.metric)?.needed)))
+    pub fn min_records(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
+        let source = self.source(z_score(1));
+        let shortfall = move |metric| Rate::from_counts(metric, &Counts::default(), &source).err();
+        self.spec.gate.iter().filter_map(move |line| Some((line, shortfall(line.metric)?.needed)))
     }
 
     /// Whether there is a gap to explain after this sum: see [`Self::gap`].
@@ -123,18 +123,19 @@ impl Gate {
     pub(super) fn gap(&self, sum: &[i64]) -> Option<Gap> {
         let records = self.in_records(sum);
         let lines = self.lines(&records);
-        let apart = |line: &&Line<'_>| line.worst.is_some_and(|pair| pair.verdict != Verdict::Pass);
+        let apart =
+            |line: &&Criterion<'_>| line.worst.is_some_and(|pair| pair.verdict != Verdict::Pass);
         let line = lines.iter().find(apart)?;
         let (column, pair, label) = (line.column, line.worst?, line.spec.metric.label());
         // Over all records, the group with the higher accuracy or selection rate may have the lower mean probability.
         let cells = self.cells();
         let mean = |group: usize| {
             let counts = cells.counts(&records, column, group);
-            counts.predicted / counts.all()
+            counts.predicted / counts.total()
         };
-        let is_turned = label.is_none() && mean(pair.low) > mean(pair.high);
-        let groups = if is_turned { [pair.low, pair.high] } else { [pair.high, pair.low] };
-        let records = groups.map(|group| cells.counts(&records, column, group).with(label));
+        let is_reversed = label.is_none() && mean(pair.low) > mean(pair.high);
+        let groups = if is_reversed { [pair.low, pair.high] } else { [pair.high, pair.low] };
+        let records = groups.map(|group| cells.counts(&records, column, group).with_label(label));
         Some(Gap { column, groups, label, records })
     }
 
@@ -146,13 +147,13 @@ impl Gate {
         Cells::new(self.spec.threshold, &self.groups)
     }
 
-    fn source(&self, deviations: f64) -> Source {
+    fn source(&self, deviations: f64) -> RateParameters {
         let (sigma, weight, threshold) = (self.sigma, self.weight, self.spec.threshold);
-        Source { sigma, weight, threshold, deviations }
+        RateParameters { sigma, weight, threshold, deviations }
     }
 
     /// Evaluates every criterion. Validation ensures that each names a known column.
-    fn lines(&self, records: &[f64]) -> Vec<Line<'_>> {
+    fn lines(&self, records: &[f64]) -> Vec<Criterion<'_>> {
         let column = |line: &GateSpec| {
             self.groups.iter().enumerate().find(|(_, groups)| groups.column == line.by)
         };
@@ -160,24 +161,24 @@ impl Gate {
             self.spec.gate.iter().filter_map(|line| Some((line, column(line)?))).collect();
         let pairs =
             columns.iter().map(|(_, (_, groups))| groups.count() * (groups.count() - 1) / 2);
-        let source = self.source(deviations_by(pairs.sum::<usize>() as u32, exp));
+        let source = self.source(z_score_with(pairs.sum::<usize>() as u32, exp));
         let cells = self.cells();
-        let line = |(spec, column)| Line::of(spec, column, &cells, records, &source);
+        let line = |(spec, column)| Criterion::new(spec, column, &cells, records, &source);
         columns.into_iter().map(line).collect()
     }
 }
 
-impl<'a> Line<'a> {
-    fn of(
+impl<'a> Criterion<'a> {
+    fn new(
         spec: &'a GateSpec,
         (column, groups): (usize, &'a GroupSpec),
         cells: &Cells,
         records: &[f64],
-        source: &Source,
+        source: &RateParameters,
     ) -> Self {
         let (mut rates, mut few) = (Vec::new(), Vec::new());
         for group in 0..groups.count() {
-            match Rate::of(spec.metric, &cells.counts(records, column, group), source) {
+            match Rate::from_counts(spec.metric, &cells.counts(records, column, group), source) {
                 Ok(rate) => rates.push((group, rate)),
                 Err(problem) => few.push((group, problem)),
             }
@@ -185,19 +186,21 @@ impl<'a> Line<'a> {
         let mut worst: Option<Pair> = None;
         for (i, one) in rates.iter().enumerate() {
             for other in rates.iter().skip(i + 1) {
-                let pair = Pair::of(spec, [*one, *other], source.deviations);
+                let pair = Pair::compare(spec, [*one, *other], source.deviations);
                 if worst.is_none_or(|worst| pair.is_worse_than(&worst)) {
                     worst = Some(pair);
                 }
             }
         }
-        Self { spec, column, groups, worst, few }
+        Self { spec, column, groups, worst, small_groups: few }
     }
 
     /// Returns the verdict. A group with too few records prevents a pass, because it could differ from any other.
     pub(super) fn verdict(&self) -> Verdict {
         match &self.worst {
-            Some(pair) if pair.verdict != Verdict::Pass || self.few.is_empty() => pair.verdict,
+            Some(pair) if pair.verdict != Verdict::Pass || self.small_groups.is_empty() => {
+                pair.verdict
+            }
             _ => Verdict::Inconclusive,
         }
     }
@@ -205,7 +208,7 @@ impl<'a> Line<'a> {
 
 impl Gap {
     /// Records in the smaller of the two groups.
-    pub(super) fn fewest(&self) -> f64 {
+    pub(super) fn smaller_group_size(&self) -> f64 {
         let [high, low] = self.records;
         high.min(low)
     }

@@ -39,7 +39,7 @@ fn the_worst_line_decides_and_each_says_why() {
     let gate = gate(lines, 10.0);
     let women = counts([[3500.0, 1500.0], [1500.0, 1500.0]], 3000.0);
     let men = counts([[4100.0, 900.0], [900.0, 2100.0]], 3000.0);
-    let judged = gate.judge(&sum(&gate, &[women, men, men]));
+    let judged = gate.evaluate(&sum(&gate, &[women, men, men]));
     let verdicts: Vec<Verdict> = judged.lines.iter().map(|line| line.verdict).collect();
     assert_eq!(
         (judged.verdict, &verdicts[..]),
@@ -55,22 +55,22 @@ fn the_worst_line_decides_and_each_says_why() {
     assert!((groups[0].figures[&Metric::Accuracy].value - 5.0 / 8.0).abs() < 1e-9);
     assert!(groups[3].figures.is_empty());
     let json = serde_json::to_string(&judged).unwrap();
-    assert_eq!(serde_json::from_str::<Checked>(&json).unwrap(), judged);
+    assert_eq!(serde_json::from_str::<GateResult>(&json).unwrap(), judged);
     // A small group does not hide a failure, but prevents the model from passing.
     let few = counts([[20.0, 5.0], [5.0, 10.0]], 15.0);
-    assert_eq!(gate.judge(&sum(&gate, &[women, men, few])).verdict, Verdict::Fail);
-    let judged = gate.judge(&sum(&gate, &[men, men, few]));
+    assert_eq!(gate.evaluate(&sum(&gate, &[women, men, few])).verdict, Verdict::Fail);
+    let judged = gate.evaluate(&sum(&gate, &[men, men, few]));
     assert_eq!(judged.verdict, Verdict::Inconclusive);
     assert!(judged.lines[0].why.contains("too few records of x (about 40, 100 are needed)"));
     let positive = "too few positive records of x (about 15, 71 are needed)";
     assert!(judged.lines[1].why.contains(positive), "{}", judged.lines[1].why);
     assert!(gate.gap(&sum(&gate, &[men, men, few])).is_none());
     // The required group sizes can be computed in advance.
-    let needed: Vec<f64> = gate.needed().map(|(_, records)| records.ceil()).collect();
+    let needed: Vec<f64> = gate.min_records().map(|(_, records)| records.ceil()).collect();
     assert_eq!(needed, [100.0, 71.0]);
     // Just below the bound.
     let near = counts([[4100.0, 900.0], [1250.0, 1750.0]], 3000.0);
-    let judged = gate.judge(&sum(&gate, &[near, men, men]));
+    let judged = gate.evaluate(&sum(&gate, &[near, men, men]));
     assert_eq!(judged.lines[1].verdict, Verdict::Inconclusive);
     assert!(judged.lines[1].why.contains("times as many held-out records"), "{judged:?}");
 }
@@ -98,7 +98,7 @@ fn deviations_are_those_of_evaluations_without_a_library() {
         assert!((exp(x) / x.exp() - 1.0).abs() < 1e-11, "{x}");
     }
     for readings in [1, 2, 10, 1920] {
-        let (own, usual) = (deviations_by(readings, exp), deviations(readings));
+        let (own, usual) = (z_score_with(readings, exp), z_score(readings));
         assert!((own / usual - 1.0).abs() < 1e-9, "{readings}: {own} {usual}");
     }
 }
@@ -140,7 +140,7 @@ fn intervals_hold_as_often_as_they_say() {
             let normal = (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
             *value += (gate.sigma * gate.scale * normal).round() as i64;
         }
-        let judged = gate.judge(&noisy);
+        let judged = gate.evaluate(&noisy);
         let holds = |(line, truth): (&GateLine, f64)| {
             let Interval { low, high, .. } = line.value.unwrap();
             low <= truth && truth <= high

@@ -6,23 +6,23 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::constants::{FIRST_ORDER, MAIN, SIDE, STANDS_OUT};
-use super::direction::{Along, Direction};
-use crate::evaluation::{Interval, deviations};
+use super::constants::{FIRST_ORDER_ERROR, MIN_SIGNAL_TO_NOISE, PRIMARY_WEIGHT, SECONDARY_WEIGHT};
+use super::direction::{Direction, Influence};
+use crate::evaluation::{Interval, z_score};
 use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
 
 /// Coordinates per agency: the sum of scores, the negative and positive counts of the higher group, those of the lower
 /// group, and the count of all other records.
-const EACH: usize = 6;
+const COORDINATES_PER_AGENCY: usize = 6;
 
 /// Computes a record's influence score and its contribution to the attribution round.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scores {
     direction: Direction,
     /// `None` if the direction round had no usable solution; every score is then zero.
-    along: Option<Along>,
+    influence: Option<Influence>,
 }
 
 /// How a model's gap between two groups would change without each agency's records: see [`crate::Job::attribution`].
@@ -61,23 +61,23 @@ pub struct AgencyPart {
 }
 
 /// An agency's coordinates in real units.
-struct Own<'a> {
+struct AgencySums<'a> {
     agency: &'a String,
     score: f64,
-    counts: [f64; EACH - 1],
+    counts: [f64; COORDINATES_PER_AGENCY - 1],
 }
 
 impl Scores {
     /// Prepares the round for a job with attribution; `None` before the direction round.
-    pub(crate) fn after(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
-        let direction = Direction::after(spec, plan, state)?;
+    pub(crate) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
+        let direction = Direction::from_state(spec, plan, state)?;
         let (sum, sigma) = plan.direction_sum(state)?;
-        Some(Self { along: direction.solve(&sum, sigma), direction })
+        Some(Self { influence: direction.solve(&sum, sigma), direction })
     }
 
     /// Returns the vector length for the given number of agencies.
     pub(crate) fn coordinates(agencies: u16) -> usize {
-        usize::from(agencies) * EACH
+        usize::from(agencies) * COORDINATES_PER_AGENCY
     }
 
     /// Returns the estimated change of the gap if a training record is removed; a negative score means that the record
@@ -86,14 +86,18 @@ impl Scores {
     #[must_use]
     pub fn score(&self, x: &[f32], p: f64, label: bool) -> f64 {
         let inputs = self.direction.inputs(x).filter(|_| (0.0..=1.0).contains(&p));
-        let Some((inputs, along)) = inputs.zip(self.along.as_ref()) else { return 0.0 };
-        let moved: f64 =
-            inputs.scaled.iter().zip(&along.direction).map(|(x, along)| x * along).sum();
+        let Some((inputs, influence)) = inputs.zip(self.influence.as_ref()) else { return 0.0 };
+        let moved: f64 = inputs
+            .scaled
+            .iter()
+            .zip(&influence.direction)
+            .map(|(x, influence)| x * influence)
+            .sum();
         // A malicious aggregator may have forged the direction's sum. Infinity times 0 is NaN, which would corrupt the
         // sum of all scores.
         let moved = moved.clamp(f64::MIN, f64::MAX);
-        let pull = (p - f64::from(u8::from(label))) * self.direction.kept(&inputs, p, label);
-        (moved * pull).clamp(-along.most, along.most)
+        let pull = (p - f64::from(u8::from(label))) * self.direction.clip_factor(&inputs, p, label);
+        (moved * pull).clamp(-influence.max_score, influence.max_score)
     }
 
     /// Adds a record that the model was trained on, for the agency at this index in the roster: at most 1 in L2 norm.
@@ -107,58 +111,72 @@ impl Scores {
         p: f64,
         out: &mut [f64],
     ) {
-        let most = self.along.as_ref().map_or(1.0, |along| along.most);
+        let max_score = self.influence.as_ref().map_or(1.0, |influence| influence.max_score);
         // The score is in `[-1, 1]` for any clip norm. With one count, `PRIMARY_WEIGHT` and `SECONDARY_WEIGHT` bound
         // the norm by 1.
-        let score = (self.score(x, p, label) / most).clamp(-1.0, 1.0);
+        let score = (self.score(x, p, label) / max_score).clamp(-1.0, 1.0);
         let place = match self.direction.gap.side(groups) {
             Some(side) => 2 * side + usize::from(label),
-            None => EACH - 2,
+            None => COORDINATES_PER_AGENCY - 2,
         };
-        if let Some([sum, counts @ ..]) = out.get_mut(agency * EACH..(agency + 1) * EACH) {
-            *sum += MAIN * score;
-            counts[place] += SIDE;
+        if let Some([sum, counts @ ..]) =
+            out.get_mut(agency * COORDINATES_PER_AGENCY..(agency + 1) * COORDINATES_PER_AGENCY)
+        {
+            *sum += PRIMARY_WEIGHT * score;
+            counts[place] += SECONDARY_WEIGHT;
         }
     }
 }
 
 impl Attribution {
     /// Computes the attribution from the sums in a state.
-    pub(crate) fn after(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
-        let Scores { direction, along } = Scores::after(spec, plan, state)?;
-        let (most, gap) = (along?.most, direction.gap);
+    pub(crate) fn from_state(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<Self> {
+        let Scores { direction, influence } = Scores::from_state(spec, plan, state)?;
+        let (max_score, gap) = (influence?.max_score, direction.gap);
         let (sum, sigma) = plan.attribution_sum(state)?;
-        let own = spec.agencies.iter().zip(sum.chunks_exact(EACH)).filter_map(Own::of);
-        let own: Vec<Own<'_>> = own.collect();
+        let own = spec
+            .agencies
+            .iter()
+            .zip(sum.chunks_exact(COORDINATES_PER_AGENCY))
+            .filter_map(AgencySums::new);
+        let own: Vec<AgencySums<'_>> = own.collect();
         let groups = spec.data.groups.get(gap.column)?;
         let names = groups.names();
         let layer = spec.model.family().last_layer(spec.data.input_width())?;
         let version = plan.main().version;
-        let is_off = layer.is_whole && version.explains_clipped_gradients();
-        let off = if is_off { FIRST_ORDER } else { 0.0 };
+        let has_error_estimate = layer.is_whole && version.explains_clipped_gradients();
+        let relative_error = if has_error_estimate { FIRST_ORDER_ERROR } else { 0.0 };
         Some(Self {
             by: groups.column.clone(),
             groups: gap.groups.map(|group| names.get(group).cloned().unwrap_or_default()),
             label: gap.label,
             is_ranked_only: !layer.is_whole,
-            agencies: parts(&own, most, sigma, off),
+            agencies: agency_parts(&own, max_score, sigma, relative_error),
         })
     }
 }
 
 /// Returns the mean score and the number of all agencies' records in the attribution round.
 pub(crate) fn mean_score(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<(f64, f64)> {
-    let most = Scores::after(spec, plan, state)?.along?.most;
+    let max_score = Scores::from_state(spec, plan, state)?.influence?.max_score;
     let (sum, sigma) = plan.attribution_sum(state)?;
-    let own = spec.agencies.iter().zip(sum.chunks_exact(EACH)).filter_map(Own::of);
-    let (records, pull) = total(&own.collect::<Vec<Own<'_>>>(), sigma / SIDE);
-    (records > 0.0).then_some((most * pull / records, records))
+    let own = spec
+        .agencies
+        .iter()
+        .zip(sum.chunks_exact(COORDINATES_PER_AGENCY))
+        .filter_map(AgencySums::new);
+    let (records, pull) = total(&own.collect::<Vec<AgencySums<'_>>>(), sigma / SECONDARY_WEIGHT);
+    (records > 0.0).then_some((max_score * pull / records, records))
 }
 
-impl<'a> Own<'a> {
-    fn of((agency, sum): (&'a String, &[f64])) -> Option<Self> {
-        let [score, counts @ ..] = sum.first_chunk::<EACH>()?;
-        Some(Self { agency, score: score / MAIN, counts: counts.map(|count| count / SIDE) })
+impl<'a> AgencySums<'a> {
+    fn new((agency, sum): (&'a String, &[f64])) -> Option<Self> {
+        let [score, counts @ ..] = sum.first_chunk::<COORDINATES_PER_AGENCY>()?;
+        Some(Self {
+            agency,
+            score: score / PRIMARY_WEIGHT,
+            counts: counts.map(|count| count / SECONDARY_WEIGHT),
+        })
     }
 
     fn records(&self) -> f64 {
@@ -168,35 +186,42 @@ impl<'a> Own<'a> {
 
 /// Sums records and scores over agencies, skipping those whose count is within the noise and which may not have taken
 /// part.
-fn total(all: &[Own<'_>], noise: f64) -> (f64, f64) {
-    let there = all.iter().filter(|own| stands_out(own.records(), noise, own.counts.len()));
-    there.fold((0.0, 0.0), |(records, scores), own| (records + own.records(), scores + own.score))
+fn total(all: &[AgencySums<'_>], noise: f64) -> (f64, f64) {
+    let present = all.iter().filter(|own| exceeds_noise(own.records(), noise, own.counts.len()));
+    present.fold((0.0, 0.0), |(records, scores), own| (records + own.records(), scores + own.score))
 }
 
 /// Computes each agency's result relative to the [`total`]. `relative_error` is the relative standard deviation of the
 /// approximation error.
-fn parts(all: &[Own<'_>], most: f64, sigma: f64, off: f64) -> Vec<AgencyPart> {
-    let (deviations, noise) = (deviations(all.len() as u32), sigma / SIDE);
-    let is_there = |own: &&Own<'_>| stands_out(own.records(), noise, own.counts.len());
-    let there = || all.iter().filter(is_there);
+fn agency_parts(
+    all: &[AgencySums<'_>],
+    max_score: f64,
+    sigma: f64,
+    relative_error: f64,
+) -> Vec<AgencyPart> {
+    let (deviations, noise) = (z_score(all.len() as u32), sigma / SECONDARY_WEIGHT);
+    let is_present = |own: &&AgencySums<'_>| exceeds_noise(own.records(), noise, own.counts.len());
+    let present = || all.iter().filter(is_present);
     // A model away from its optimum, through noise or too few rounds, shifts all scores equally; subtract that shift.
     let (records, pull) = total(all, noise);
-    let others = there().count() as f64 - 1.0;
-    let part = |own: &Own<'_>| {
+    let others = present().count() as f64 - 1.0;
+    let part = |own: &AgencySums<'_>| {
         let share = own.records() / records;
         // Removing the agency gives the remaining records more weight.
         let left = 1.0 - share;
-        let value = most * (own.score - share * pull) / left;
+        let value = max_score * (own.score - share * pull) / left;
         let moved = (left * left + share * share * others).sqrt() / left;
-        let (by_noise, by_model) =
-            (deviations * most * moved * sigma / MAIN, deviations * off * value);
-        let within = (by_noise * by_noise + by_model * by_model).sqrt();
-        let change = Interval { value, low: value - within, high: value + within };
+        let (by_noise, by_model) = (
+            deviations * max_score * moved * sigma / PRIMARY_WEIGHT,
+            deviations * relative_error * value,
+        );
+        let margin = (by_noise * by_noise + by_model * by_model).sqrt();
+        let change = Interval { value, low: value - margin, high: value + margin };
         let [high_negative, high_positive, low_negative, low_positive, _] = own.counts;
         let pairs = [(high_negative, high_positive), (low_negative, low_positive)];
         AgencyPart {
             agency: own.agency.clone(),
-            change: (is_there(&own) && left > 0.0).then_some(change),
+            change: (is_present(&own) && left > 0.0).then_some(change),
             positives: pairs.map(|pair| positives(pair, noise, deviations)),
         }
     };
@@ -211,14 +236,14 @@ fn positives((no, yes): (f64, f64), noise: f64, deviations: f64) -> Option<Inter
     let all = no + yes;
     let value = yes / all;
     let moved = ((1.0 - value) * (1.0 - value) + value * value).sqrt();
-    let within = deviations * noise * moved / all;
-    let [value, low, high] = [0.0, -within, within].map(|by| (value + by).clamp(0.0, 1.0));
-    stands_out(all, noise, 2).then_some(Interval { value, low, high })
+    let margin = deviations * noise * moved / all;
+    let [value, low, high] = [0.0, -margin, margin].map(|by| (value + by).clamp(0.0, 1.0));
+    exceeds_noise(all, noise, 2).then_some(Interval { value, low, high })
 }
 
 /// Whether a sum of `counts` noisy counts exceeds its noise.
-fn stands_out(records: f64, noise: f64, counts: usize) -> bool {
-    records >= (STANDS_OUT * noise * (counts as f64).sqrt()).max(1.0)
+fn exceeds_noise(records: f64, noise: f64, counts: usize) -> bool {
+    records >= (MIN_SIGNAL_TO_NOISE * noise * (counts as f64).sqrt()).max(1.0)
 }
 
 #[cfg(test)]

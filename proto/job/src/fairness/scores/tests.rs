@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Job;
-use crate::fairness::solve::Root;
+use crate::fairness::solve::Cholesky;
 use crate::fairness::tests::text;
 use crate::fairness::{Cells, Verdict};
 use crate::plan::tests::job;
@@ -46,7 +46,7 @@ fn trained<'a>(records: impl Iterator<Item = &'a Record> + Clone, clip_norm: f64
                     .for_each(|(to, other)| *to += p * (1.0 - p) * x[i] * other);
             }
         }
-        let step = Root::of(&matrix, 1e-3).unwrap().solve(&gradient).unwrap();
+        let step = Cholesky::factorise(&matrix, 1e-3).unwrap().solve(&gradient).unwrap();
         model.iter_mut().zip(step).for_each(|(to, step)| *to -= step);
     }
     model
@@ -111,13 +111,13 @@ fn check_what_is_predicted(clip_norm: f64) {
         let mut sum = vec![0.0; planned.vector_len as usize];
         match planned.operation.name() {
             "fairness" => {
-                let cells = Cells::of(job.spec());
+                let cells = Cells::from_spec(job.spec());
                 for r in table.iter().filter(|record| record.is_held_out) {
                     cells.add(&[r.sex, 0], r.label, predicted(&model, &r.x), &mut sum);
                 }
             }
             "direction" => {
-                let direction = Direction::of(&job, &state).unwrap();
+                let direction = Direction::from_job(&job, &state).unwrap();
                 assert_eq!(direction.width(), 4);
                 for r in &table {
                     let p = predicted(&model, &r.x);
@@ -126,7 +126,7 @@ fn check_what_is_predicted(clip_norm: f64) {
                 }
             }
             "attribution" => {
-                let scores = Scores::of(&job, &state).unwrap();
+                let scores = Scores::from_job(&job, &state).unwrap();
                 for r in trained_on() {
                     let p = predicted(&model, &r.x);
                     scores.add(r.agency, &[r.sex, 0], r.label, &r.x, p, &mut sum);
@@ -156,7 +156,7 @@ fn check_what_is_predicted(clip_norm: f64) {
     }
     // The per-record scores that a data steward sees add up to the same value.
     let (scores, (mean, all)) =
-        (Scores::of(&job, &state).unwrap(), job.mean_score(&state).unwrap());
+        (Scores::from_job(&job, &state).unwrap(), job.mean_score(&state).unwrap());
     let own = || trained_on().filter(|record| record.agency == 2);
     let score = |r: &Record| scores.score(&r.x, predicted(&model, &r.x), r.label) - mean;
     let change = own().map(score).sum::<f64>() / (1.0 - own().count() as f64 / all);
@@ -170,13 +170,17 @@ fn check_what_is_predicted(clip_norm: f64) {
 #[test]
 fn an_interval_is_from_the_noise_and_from_what_a_prediction_is_off_by() {
     let names = ["a", "b"].map(str::to_owned);
-    let own = |place: usize, score| Own { agency: &names[place], score, counts: [200.0; EACH - 1] };
+    let own = |place: usize, score| AgencySums {
+        agency: &names[place],
+        score,
+        counts: [200.0; COORDINATES_PER_AGENCY - 1],
+    };
     let all = [own(0, -30.0), own(1, 10.0)];
     // Noise of 0.01 * sqrt(0.5^2 + 0.5^2) / 0.5 * 4 / 0.8, and a tenth of the change.
     for (off, deviation) in [(0.0, 0.005_f64.sqrt()), (0.1, (0.005_f64 + 0.04 * 0.04).sqrt())] {
-        let parts = parts(&all, 0.01, 4.0, off);
+        let parts = agency_parts(&all, 0.01, 4.0, off);
         for (part, (agency, value)) in parts.iter().zip([("a", -0.4), ("b", 0.4)]) {
-            let (change, within) = (part.change.unwrap(), deviations(2) * deviation);
+            let (change, within) = (part.change.unwrap(), z_score(2) * deviation);
             let found = [change.value, change.low, change.high];
             let wanted = [value, value - within, value + within];
             let is_close =
@@ -195,8 +199,8 @@ fn a_clipped_record_counts_with_what_is_left_of_its_gradient() {
     for (version, clipped) in [(7, 0.8), (8, 0.5)] {
         let job = Job::new(crate::Manifest { version, ..manifest.clone() }).unwrap();
         let state = before_attribution(&job);
-        let along = Along { direction: vec![0.0, 0.0, 0.0, 2.0], most: 10.0 };
-        let scores = Scores { along: Some(along), ..Scores::of(&job, &state).unwrap() };
+        let along = Influence { direction: vec![0.0, 0.0, 0.0, 2.0], max_score: 10.0 };
+        let scores = Scores { influence: Some(along), ..Scores::from_job(&job, &state).unwrap() };
         // Of the length 2 the last input is half; gradients have lengths 1.6 and 0.4.
         let found = [false, true].map(|label| scores.score(&x, 0.8, label));
         let wanted = [clipped, -0.2];
@@ -229,11 +233,11 @@ fn no_record_adds_more_than_the_release_counts_on() {
     assert_eq!((round.clip_norm(), round.vector_len as usize), (1.0, Scores::coordinates(5)));
     let state = before_attribution(&job);
     // A zero sum gives no direction; other sums can give any direction.
-    let mut scores = Scores::of(&job, &state).unwrap();
-    assert!(scores.along.is_none() && scores.score(&[1.0; 4], 0.5, true) == 0.0);
-    let along = |direction| Some(Along { direction, most: 0.1 });
+    let mut scores = Scores::from_job(&job, &state).unwrap();
+    assert!(scores.influence.is_none() && scores.score(&[1.0; 4], 0.5, true) == 0.0);
+    let along = |direction| Some(Influence { direction, max_score: 0.1 });
     for along in [None, along(vec![3.0, -2.0, 0.0, 1e9, 5.0]), along(vec![f64::MAX; 5])] {
-        scores.along = along;
+        scores.influence = along;
         for (i, p) in [0.0, 0.1, 0.5, 1.0, f64::NAN].into_iter().enumerate() {
             for x in [[0.0, 0.0, 0.0, 0.0], [1.0, -1.0, 9.0, 0.1], [f32::MAX; 4], [f32::NAN; 4]] {
                 for label in [false, true] {
@@ -241,7 +245,7 @@ fn no_record_adds_more_than_the_release_counts_on() {
                     scores.add(i, &[i as u8 % 3, 0], label, &x, p, &mut sum);
                     let norm = sum.iter().map(|v| v * v).sum::<f64>().sqrt();
                     assert!((0.59..=1.0 + 1e-12).contains(&norm), "{x:?} {p} {label}: {norm}");
-                    let own = i * EACH..(i + 1) * EACH;
+                    let own = i * COORDINATES_PER_AGENCY..(i + 1) * COORDINATES_PER_AGENCY;
                     assert!(sum.iter().enumerate().all(|(at, v)| own.contains(&at) || *v == 0.0));
                 }
             }

@@ -11,7 +11,7 @@ use crate::serde_defaults::is_default;
 use crate::spec::{GroupSpec, JobSpec, LabelValues, Mistakes, PrivacyMode, SpecError};
 
 /// Maximum number of criteria in a gate.
-const MAX_LINES: usize = 16;
+const MAX_CRITERIA: usize = 16;
 
 /// `[fairness]`: a round after the last evaluation that counts held-out records by group, label and prediction. The
 /// result determines whether the model may be released.
@@ -131,9 +131,11 @@ impl fmt::Display for GateSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (metric, by) = (self.metric.name().replace('_', " "), &self.by);
         match (self.difference, self.ratio) {
-            (_, Some(least)) => write!(f, "{metric} by {by} has a ratio of at least {least}"),
-            (most, None) => {
-                write!(f, "{metric} by {by} differs by at most {}", most.unwrap_or_default())
+            (_, Some(min_ratio)) => {
+                write!(f, "{metric} by {by} has a ratio of at least {min_ratio}")
+            }
+            (limit, None) => {
+                write!(f, "{metric} by {by} differs by at most {}", limit.unwrap_or_default())
             }
         }
     }
@@ -166,54 +168,55 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
         false => "needs a label of two values, and no time to an event",
     };
     if let Some(fairness) = &job.fairness {
-        found.unless(binary, "fairness", label);
+        found.require(binary, "fairness", label);
         fairness.check(job, &mut found);
     }
     if let Some(repair) = &job.repair {
-        found.unless(binary, "repair", label);
+        found.require(binary, "repair", label);
         repair.check(job, &mut found);
     }
     let used = job.fairness.is_some() || job.repair.is_some();
     let problem = "nothing uses them: add [fairness] or [repair], or leave them out";
-    found.unless(used || job.data.groups.is_empty(), "data.groups", problem);
-    found.end()
+    found.require(used || job.data.groups.is_empty(), "data.groups", problem);
+    found.into_result()
 }
 
 impl FairnessSpec {
     fn check(&self, job: &JobSpec, found: &mut Mistakes) {
         let noise = self.noise_multiplier.is_finite() && self.noise_multiplier > 0.0;
-        found.unless(noise, "fairness.noise_multiplier", "must be finite and positive");
+        found.require(noise, "fairness.noise_multiplier", "must be finite and positive");
         let threshold = self.threshold > 0.0 && self.threshold < 1.0;
-        found.unless(threshold, "fairness.threshold", "must be in (0, 1)");
-        let lines = (1..=MAX_LINES).contains(&self.gate.len());
-        found.unless(lines, "fairness.gate", "needs 1 to 16 lines");
+        found.require(threshold, "fairness.threshold", "must be in (0, 1)");
+        let lines = (1..=MAX_CRITERIA).contains(&self.gate.len());
+        found.require(lines, "fairness.gate", "needs 1 to 16 lines");
         for line in &self.gate {
             if let Some(problem) = line.problem(&job.data.groups) {
                 let (metric, by) = (line.metric.name(), &line.by);
-                found.say("fairness.gate", format!("{metric} by {by}: {problem}"));
+                found.report("fairness.gate", format!("{metric} by {by}: {problem}"));
             }
         }
         let problem = "counts held-out records: add [evaluation]";
-        found.unless(job.evaluation.is_some(), "fairness", problem);
+        found.require(job.evaluation.is_some(), "fairness", problem);
         let stops = job.evaluation.is_some_and(|evaluation| evaluation.stopping.is_some());
         let problem = "a job with [fairness] runs all its rounds of training: leave it out";
-        found.unless(!stops, "evaluation.stopping", problem);
+        found.require(!stops, "evaluation.stopping", problem);
         let problem = "mode \"silo\" protects agencies as a whole, and what they count by group is clipped as one record";
-        found.unless(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);
-        let problem = "evaluates a single model, but with training.personal every agency has its own";
-        found.unless(job.training.personal.is_empty(), "fairness", problem);
+        found.require(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);
+        let problem =
+            "evaluates a single model, but with training.personal every agency has its own";
+        found.require(job.training.personal.is_empty(), "fairness", problem);
         if self.attribution {
             let layer = job.model.family().last_layer(job.data.input_width());
             let inputs = layer.map(|layer| layer.inputs);
             let problem = "needs the model family \"mlp\" or \"trees\": other families do not expose their last layer";
-            found.unless(inputs.is_some(), "fairness.attribution", problem);
+            found.require(inputs.is_some(), "fairness.attribution", problem);
             let problem = "reveals per-agency figures, and mode \"none\" adds no noise to protect the records in them";
-            found.unless(job.privacy.mode.is_private(), "fairness.attribution", problem);
+            found.require(job.privacy.mode.is_private(), "fairness.attribution", problem);
             if let Some(inputs) = inputs.filter(|inputs| *inputs >= MAX_WIDTH) {
-                let most = MAX_WIDTH - 1;
+                let limit = MAX_WIDTH - 1;
                 let problem =
-                    format!("the last layer has {inputs} inputs, at most {most} are possible");
-                found.say("fairness.attribution", problem);
+                    format!("the last layer has {inputs} inputs, at most {limit} are possible");
+                found.report("fairness.attribution", problem);
             }
         }
     }
@@ -224,21 +227,21 @@ impl RepairSpec {
         let rates = || self.keep.iter().flatten().copied();
         let is_share = |share: f64| share > 0.0 && share <= 1.0;
         match job.data.groups.iter().find(|groups| groups.column == self.by) {
-            None => found.say("repair.by", "data.groups has no such column"),
+            None => found.report("repair.by", "data.groups has no such column"),
             Some(groups) if groups.count() != self.keep.len() => {
                 let (rows, count) = (self.keep.len(), groups.count());
                 let problem = format!("{rows} rows for the {count} groups of {}", self.by);
-                found.say("repair.keep", problem);
+                found.report("repair.keep", problem);
             }
             Some(_) => {
-                found.unless(rates().all(is_share), "repair.keep", "each share must be in (0, 1]");
+                found.require(rates().all(is_share), "repair.keep", "each share must be in (0, 1]");
             }
         }
         // An average cannot be below the smallest rate.
-        let fine = is_share(self.share) && self.share >= rates().fold(1.0, f64::min);
-        found.unless(fine, "repair.share", "must be an average of what is kept, at most 1");
+        let is_valid = is_share(self.share) && self.share >= rates().fold(1.0, f64::min);
+        found.require(is_valid, "repair.share", "must be an average of what is kept, at most 1");
         let problem = "subsamples batches, which training.local does not use";
-        found.unless(job.training.local.is_none(), "repair", problem);
+        found.require(job.training.local.is_none(), "repair", problem);
     }
 }
 

@@ -36,11 +36,7 @@ fn what_does_not_fit_together_is_named() {
         ("positive = \"1\", negative = \"0\"", "classes = [\"0\", \"1\", \"2\"]", "two values"),
         ("hidden = [4]", "hidden = [400]", "fairness.attribution"),
         ("mode = \"record\"", "mode = \"silo\"", "protects agencies as a whole"),
-        (
-            "mode = \"record\"\nepsilon = 2.0",
-            "mode = \"none\"",
-            "no noise to protect the records",
-        ),
+        ("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"", "no noise to protect the records"),
         ("{ column = \"sex\", values", "{ column = \"y\", values", "y is the label"),
     ] {
         let changed = fair.replace(from, to);

@@ -42,9 +42,9 @@ impl Cnn {
     /// Returns the input and output dimensions of each block.
     ///
     /// # Errors
-    /// As [`CnnShape::of`].
+    /// As [`CnnShape::new`].
     pub fn shape(&self) -> Result<CnnShape, SpecError> {
-        CnnShape::of(self.image, &self.channels, self.kernel, self.pool)
+        CnnShape::new(self.image, &self.channels, self.kernel, self.pool)
     }
 }
 
@@ -70,7 +70,7 @@ impl Family for Cnn {
         let problem = format!(
             "{} are {wanted} values, the features are {found}: list every pixel, row by row, the \
                  channels of a pixel together",
-            self.image.words()
+            self.image.describe()
         );
         require(wanted == found, "model.image", problem)
     }
@@ -108,10 +108,10 @@ impl Family for Cnn {
 
     /// Images are processed one at a time, except on a CUDA device, whose memory `CnnShape::check_memory` bounds.
     fn memory(&self, _: &DataSpec) -> Memory {
-        Memory::of_microbatch(self.shape().map_or(0, |shape| shape.bytes_of_image(self.kernel)))
+        Memory::from_microbatch(self.shape().map_or(0, |shape| shape.bytes_per_image(self.kernel)))
     }
 
-    fn in_words(&self, outputs: usize) -> String {
+    fn describe(&self, outputs: usize) -> String {
         let ImageShape { height, width, .. } = self.image;
         format!(
             "convolutional network of {} blocks for images of {height} x {width} pixels, with {outputs} \

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::family::bounded;
+use crate::family::check_bounded;
 use crate::serde_defaults::{is_number, number};
 use crate::spec::{MAX_INPUTS, SpecError, require};
 
@@ -57,15 +57,15 @@ impl ImageShape {
     }
 
     fn validate(self) -> Result<(), SpecError> {
-        bounded("model.image.height", self.height, 1024)?;
-        bounded("model.image.width", self.width, 1024)?;
-        bounded("model.image.channels", self.channels, 64)?;
+        check_bounded("model.image.height", self.height, 1024)?;
+        check_bounded("model.image.width", self.width, 1024)?;
+        check_bounded("model.image.channels", self.channels, 64)?;
         let problem = format!("{} values per image; at most {MAX_INPUTS}", self.values());
         require(self.values() <= MAX_INPUTS as u64, "model.image", problem)
     }
 
     /// Describes the shape for error messages.
-    pub(super) fn words(self) -> String {
+    pub(super) fn describe(self) -> String {
         format!("{} x {} pixels of {} channel(s)", self.height, self.width, self.channels)
     }
 }
@@ -75,15 +75,15 @@ impl CnnShape {
     ///
     /// # Errors
     /// The field and the block at which an image becomes too small, or sizes beyond their bounds.
-    pub fn of(
+    pub fn new(
         image: ImageShape,
         channels: &[u32],
         kernel: u32,
         pool: u32,
     ) -> Result<Self, SpecError> {
         image.validate()?;
-        bounded("model.kernel", kernel, 31)?;
-        bounded("model.pool", pool, 16)?;
+        check_bounded("model.kernel", kernel, 31)?;
+        check_bounded("model.pool", pool, 16)?;
         let problem = format!("{} blocks: between 1 and {MAX_BLOCKS}", channels.len());
         require((1..=MAX_BLOCKS).contains(&channels.len()), "model.channels", problem)?;
         let (kernel, pool) = (u64::from(kernel), u64::from(pool));
@@ -91,7 +91,7 @@ impl CnnShape {
             (u64::from(image.channels), [u64::from(image.height), u64::from(image.width)]);
         let mut blocks = Vec::with_capacity(channels.len());
         for (number, filters) in (1..).zip(channels) {
-            bounded("model.channels", *filters, 4096)?;
+            check_bounded("model.channels", *filters, 4096)?;
             let [height, width] = seen;
             if kernel > height.min(width) {
                 let problem = format!(
@@ -129,11 +129,11 @@ impl CnnShape {
 
     /// Returns the bytes per image and thread in the pure Rust trainer: each block's patches and outputs, and six
     /// values per pooled output. Matrix rows are padded to a multiple of 16 values.
-    pub fn bytes_of_image(&self, kernel: u32) -> u64 {
-        let filled = |numbers: u64| numbers.next_multiple_of(16);
+    pub fn bytes_per_image(&self, kernel: u32) -> u64 {
+        let padded = |numbers: u64| numbers.next_multiple_of(16);
         let block = |block: &CnnBlock| {
-            let (filters, [height, width]) = (filled(block.filters), block.pooled);
-            block.positions() * (filled(block.patch(kernel)) + filters)
+            let (filters, [height, width]) = (padded(block.filters), block.pooled);
+            block.positions() * (padded(block.patch(kernel)) + filters)
                 + 6 * height * width * filters
         };
         4 * self.blocks.iter().map(block).sum::<u64>()
@@ -141,7 +141,7 @@ impl CnnShape {
 
     /// Checks a microbatch's size before anything is allocated.
     pub(super) fn check_memory(&self, kernel: u32, microbatch: u32) -> Result<(), SpecError> {
-        bounded("model.microbatch", microbatch, 256)?;
+        check_bounded("model.microbatch", microbatch, 256)?;
         for (number, block) in (1..).zip(&self.blocks) {
             let patch = block.patch(kernel);
             // The larger of the unfolded patches and the per-image filter gradient.
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_small_network_for_digits_by_hand() {
-        let shape = CnnShape::of(DIGIT, &[8, 16], 5, 2).unwrap();
+        let shape = CnnShape::new(DIGIT, &[8, 16], 5, 2).unwrap();
         let sides: Vec<_> = shape.blocks.iter().map(|b| (b.convolved, b.pooled)).collect();
         assert_eq!(sides, [([24, 24], [12, 12]), ([8, 8], [4, 4])]);
         assert_eq!(shape.head_inputs, 16 * 4 * 4);
@@ -191,18 +191,18 @@ mod tests {
     #[test]
     fn what_a_convolution_gives_takes_memory() {
         let image = ImageShape { height: 300, width: 300, channels: 1 };
-        let shape = CnnShape::of(image, &[4096], 1, 16).unwrap();
+        let shape = CnnShape::new(image, &[4096], 1, 16).unwrap();
         assert!(shape.check_memory(1, 1).is_ok());
-        assert!(shape.bytes_of_image(1) > 4 * 300 * 300 * 4096);
-        let digits = CnnShape::of(DIGIT, &[8, 16], 5, 2).unwrap();
+        assert!(shape.bytes_per_image(1) > 4 * 300 * 300 * 4096);
+        let digits = CnnShape::new(DIGIT, &[8, 16], 5, 2).unwrap();
         let [first, second] = [576 * (32 + 16) + 6 * 144 * 16, 64 * (208 + 16) + 6 * 16 * 16];
-        assert_eq!(digits.bytes_of_image(5), 4 * (first + second));
+        assert_eq!(digits.bytes_per_image(5), 4 * (first + second));
     }
 
     #[test]
     fn what_does_not_fit_is_named_with_its_block() {
         let refused = |image, channels: &[u32], kernel, pool| {
-            let error = CnnShape::of(image, channels, kernel, pool).unwrap_err();
+            let error = CnnShape::new(image, channels, kernel, pool).unwrap_err();
             (error.field, error.problem)
         };
         let (field, problem) = refused(DIGIT, &[4], 29, 2);
@@ -228,7 +228,7 @@ mod tests {
         assert_eq!(refused(flat, &[4], 1, 1).0, "model.image.height");
         let huge = ImageShape { height: 1000, width: 1000, channels: 1 };
         assert_eq!(refused(huge, &[4], 3, 2).0, "model.image");
-        let wide = CnnShape::of(ImageShape { height: 256, width: 256, channels: 1 }, &[4], 31, 2);
+        let wide = CnnShape::new(ImageShape { height: 256, width: 256, channels: 1 }, &[4], 31, 2);
         assert_eq!(wide.unwrap().check_memory(31, 64).unwrap_err().field, "model.microbatch");
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Decoder, NormKind};
 use crate::spec::{TextSpec, TokenizerSpec};
 
-pub(super) fn of(model: &Decoder, text: &TextSpec) -> Value {
+pub(super) fn build_config(model: &Decoder, text: &TextSpec) -> Value {
     // A line feed begins and ends a text.
     let separator = match &text.tokenizer {
         TokenizerSpec::Bytes => Some(10),
@@ -73,9 +73,9 @@ mod tests {
             conversation: None,
             prefers_answer: false,
         };
-        let llama = of(&Decoder { norm: NormKind::Rms, ..decoder(8, 2) }, &text);
+        let llama = build_config(&Decoder { norm: NormKind::Rms, ..decoder(8, 2) }, &text);
         assert_eq!(llama["model_type"], "llama");
         assert_eq!((&llama["vocab_size"], &llama["bos_token_id"]), (&json!(4), &json!(2)));
-        assert_eq!(of(&decoder(8, 2), &text)["model_type"], "stablelm");
+        assert_eq!(build_config(&decoder(8, 2), &text)["model_type"], "stablelm");
     }
 }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::transformer::{MICROBATCH, check_memory, microbatch_bytes};
-use super::{Export, Family, Memory, TrainedBy, all_bounded};
+use super::{Export, Family, Memory, TrainedBy, check_all_bounded};
 use crate::model::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_default, is_number, number};
 use crate::spec::{DataSpec, SpecError, require};
@@ -76,7 +76,7 @@ impl Family for Decoder {
 
     fn validate(&self) -> Result<(), SpecError> {
         let Self { width, heads, .. } = *self;
-        let mut found = all_bounded([
+        let mut found = check_all_bounded([
             ("model.layers", self.layers, 96),
             ("model.width", width, 16_384),
             ("model.heads", heads, 256),
@@ -89,11 +89,11 @@ impl Family for Decoder {
             let problem = format!(
                 "a width of {width} over {heads} heads: each head needs the same, even width"
             );
-            found.say("model.heads", problem);
+            found.report("model.heads", problem);
         }
         let base = (100.0..=1e9).contains(&self.rotary_base);
-        found.unless(base, "model.rotary_base", "between 100 and 1e9");
-        found.end()
+        found.require(base, "model.rotary_base", "between 100 and 1e9");
+        found.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -152,10 +152,10 @@ impl Family for Decoder {
 
     fn memory(&self, data: &DataSpec) -> Memory {
         let sizes = [self.layers, self.width, self.hidden, self.microbatch];
-        Memory::of_microbatch(microbatch_bytes(sizes, 1.0, data))
+        Memory::from_microbatch(microbatch_bytes(sizes, 1.0, data))
     }
 
-    fn in_words(&self, _: usize) -> String {
+    fn describe(&self, _: usize) -> String {
         let Self { layers, width, heads, .. } = self;
         format!(
             "language model: a transformer of {layers} blocks of width {width} with {heads} heads; it \
@@ -165,16 +165,16 @@ impl Family for Decoder {
 
     fn export(&self, data: &DataSpec) -> Export<'_> {
         match &data.text {
-            Some(text) => Export::Transformers(config::of(self, text)),
+            Some(text) => Export::Transformers(config::build_config(self, text)),
             None => Export::Tensors,
         }
     }
 }
 
 fn normalisation(layout: &mut ParameterLayout, name: String, width: usize, norm: NormKind) {
-    layout.push(format!("{name}.weight"), vec![width], width, Initial::All(1.0));
+    layout.push(format!("{name}.weight"), vec![width], width, Initial::Constant(1.0));
     if norm == NormKind::Layer {
-        layout.push(format!("{name}.bias"), vec![width], width, Initial::All(0.0));
+        layout.push(format!("{name}.bias"), vec![width], width, Initial::Constant(0.0));
     }
 }
 

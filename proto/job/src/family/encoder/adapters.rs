@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Encoder;
-use crate::family::{Memory, bounded};
+use crate::family::{Memory, check_bounded};
 use crate::model::layout::{Initial, ParameterLayout};
 use crate::spec::{DataSpec, SpecError, require};
 
@@ -60,7 +60,7 @@ impl LoraTarget {
         [Self::Query, Self::Key, Self::Value, Self::Output, Self::Up, Self::Down];
 
     /// Returns the layer's BERT name within a block, and its input and output widths.
-    pub fn map(self, width: usize, hidden: usize) -> (&'static str, usize, usize) {
+    pub fn linear_layer(self, width: usize, hidden: usize) -> (&'static str, usize, usize) {
         match self {
             Self::Query => ("attention.self.query", width, width),
             Self::Key => ("attention.self.key", width, width),
@@ -79,9 +79,9 @@ impl LoraSpec {
     }
 
     pub(in crate::family) fn validate(&self, layers: u32) -> Result<(), SpecError> {
-        bounded("model.lora.rank", self.rank, 1024)?;
+        check_bounded("model.lora.rank", self.rank, 1024)?;
         if let Some(last) = self.layers.filter(|last| *last > 0) {
-            bounded("model.lora.layers", last, layers)?;
+            check_bounded("model.lora.layers", last, layers)?;
         }
         require(
             self.alpha > 0.0 && self.alpha <= 1e4,
@@ -90,7 +90,10 @@ impl LoraSpec {
         )?;
         let distinct: std::collections::BTreeSet<_> = self.targets.iter().collect();
         if distinct.is_empty() || distinct.len() != self.targets.len() {
-            return Err(SpecError::new("model.lora.targets", "needs at least one entry, without duplicates"));
+            return Err(SpecError::new(
+                "model.lora.targets",
+                "needs at least one entry, without duplicates",
+            ));
         }
         Ok(())
     }
@@ -99,7 +102,7 @@ impl LoraSpec {
 /// Counts the parameters of the adapters and a head with `logits` outputs; `None` on overflow.
 pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option<u64> {
     let sides = lora.targets.iter().map(|target| {
-        let (_, inputs, outputs) = target.map(base.width as usize, base.hidden as usize);
+        let (_, inputs, outputs) = target.linear_layer(base.width as usize, base.hidden as usize);
         (inputs + outputs) as u64
     });
     let sides = sides.fold(0u64, u64::saturating_add);
@@ -116,7 +119,7 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
     let (width, rank) = (base.width as usize, lora.rank as usize);
     for i in lora.blocks(base.layers) {
         for target in &lora.targets {
-            let (map, inputs, out) = target.map(width, base.hidden as usize);
+            let (map, inputs, out) = target.linear_layer(width, base.hidden as usize);
             let name = format!("{PREFIX}.{}", base.kind.name(&format!("encoder.layer.{i}.{map}")));
             layout.push_adapter(&name, inputs, out, rank);
         }
@@ -124,8 +127,8 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
     let head = format!("{PREFIX}.classifier");
     let (read, [weight, bias]) = match base.pairs {
         // Initially, texts count as similar from a cosine of 0.4.
-        true => (1, [Initial::All(10.0), Initial::All(-4.0)]),
-        false => (width, [Initial::All(0.0); 2]),
+        true => (1, [Initial::Constant(10.0), Initial::Constant(-4.0)]),
+        false => (width, [Initial::Constant(0.0); 2]),
     };
     layout.push(format!("{head}.weight"), vec![logits, read], read, weight);
     layout.push(format!("{head}.bias"), vec![logits], read, bias);
@@ -136,16 +139,17 @@ impl Encoder {
     /// Returns the bytes per text and thread in the pure Rust trainer. Each adapted block, plus one more, needs eleven
     /// vectors of model width and three of feed-forward width per token. Each head also needs two values per token
     /// pair, and its inputs and outputs.
-    pub fn bytes_of_text(&self, context: u32) -> u64 {
+    pub fn bytes_per_text(&self, context: u32) -> u64 {
         let blocks =
             self.lora.as_ref().map_or(self.layers, |lora| lora.blocks(self.layers).len() as u32);
         let tokens = context.min(self.positions);
         let [blocks, width, heads, hidden, tokens] =
             [blocks, self.width, self.heads, self.hidden, tokens].map(u64::from);
-        let filled = |numbers: u64| numbers.next_multiple_of(LANES);
-        let own = width / heads.max(1);
-        let head = tokens * (2 * filled(tokens) + 4 * filled(own)) + own * filled(tokens);
-        let vectors = tokens * (11 * filled(width) + 3 * filled(hidden));
+        let padded = |numbers: u64| numbers.next_multiple_of(LANES);
+        let head_width = width / heads.max(1);
+        let head =
+            tokens * (2 * padded(tokens) + 4 * padded(head_width)) + head_width * padded(tokens);
+        let vectors = tokens * (11 * padded(width) + 3 * padded(hidden));
         4 * (blocks + 1) * (vectors + heads * head)
     }
 }
@@ -153,7 +157,7 @@ impl Encoder {
 /// Estimates memory, including the frozen base model and the cached output of the blocks before the first adapter.
 pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &DataSpec) -> Memory {
     let adapted = lora.targets.iter().map(|target| {
-        let (_, inputs, outputs) = target.map(base.width as usize, base.hidden as usize);
+        let (_, inputs, outputs) = target.linear_layer(base.width as usize, base.hidden as usize);
         inputs as u64 * outputs as u64
     });
     let adapted = adapted.sum::<u64>() * lora.blocks(base.layers).len() as u64;
@@ -168,9 +172,9 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let numbers = block.saturating_mul(2 * layers).saturating_add(tables);
     let numbers = numbers.saturating_add(tables.max(2 * adapted));
     Memory {
-        microbatch: Some(microbatch.max(base.bytes_of_text(context))),
+        microbatch: Some(microbatch.max(base.bytes_per_text(context))),
         frozen: numbers.saturating_mul(4),
-        kept_per_record: match lora.blocks(base.layers).start {
+        cached_per_record: match lora.blocks(base.layers).start {
             0 => 0,
             _ => (4 * u64::from(context)).saturating_mul(width),
         },

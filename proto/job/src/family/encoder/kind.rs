@@ -43,12 +43,12 @@ impl EncoderKind {
             Self::Bert | Self::Roberta => bert.to_owned(),
             Self::Distilbert => DISTILBERT
                 .iter()
-                .fold(bert.to_owned(), |name, (theirs, own)| name.replace(theirs, own)),
+                .fold(bert.to_owned(), |name, (bert_part, own)| name.replace(bert_part, own)),
         }
     }
 
     /// Returns the name prefix used when the encoder is part of a larger model.
-    pub fn inside(self) -> &'static str {
+    pub fn name_prefix(self) -> &'static str {
         match self {
             Self::Bert => "bert.",
             Self::Roberta => "roberta.",

@@ -10,9 +10,9 @@ mod whole;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::pretrained::shown;
+use super::pretrained::describe_base;
 use super::transformer::{MICROBATCH, check_memory, microbatch_bytes};
-use super::{AdapterExport, Export, Family, Memory, TrainedBy, all_bounded};
+use super::{AdapterExport, Export, Family, Memory, TrainedBy, check_all_bounded};
 use crate::calibration::OutputLayer;
 use crate::model::layout::ParameterLayout;
 use crate::serde_defaults::{is_number, number};
@@ -85,7 +85,7 @@ impl Encoder {
 }
 
 /// How many of `tokens` tokens are masked if `share` of them are: at least one, if there is any.
-pub fn hidden_tokens(share: f64, tokens: usize) -> usize {
+pub fn masked_token_count(share: f64, tokens: usize) -> usize {
     match tokens {
         0 => 0,
         _ => ((share * tokens as f64).round() as usize).clamp(1, tokens),
@@ -99,7 +99,7 @@ impl Family for Encoder {
 
     /// An encoder that is trained as a whole has a name of its own: it can memorise texts, which adapters on a
     /// frozen base hardly can.
-    fn policy_word(&self) -> &'static str {
+    fn policy_name(&self) -> &'static str {
         match (&self.base, self.pairs) {
             (None, _) => "encoder-whole",
             (Some(_), true) => "encoder-pairs",
@@ -109,7 +109,7 @@ impl Family for Encoder {
 
     fn validate(&self) -> Result<(), SpecError> {
         let Self { width, heads, .. } = *self;
-        let mut found = all_bounded([
+        let mut found = check_all_bounded([
             ("model.layers", self.layers, 96),
             ("model.width", width, 16_384),
             ("model.heads", heads, 256),
@@ -119,10 +119,10 @@ impl Family for Encoder {
             ("model.microbatch", self.microbatch, 256),
         ]);
         if found.is_empty() && !width.is_multiple_of(heads) {
-            found.say("model.heads", format!("a width of {width} over {heads} heads"));
+            found.report("model.heads", format!("a width of {width} over {heads} heads"));
         }
         found.check(self.check_parts());
-        found.end()
+        found.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -134,11 +134,12 @@ impl Family for Encoder {
         let problem = format!("{}: the model has {} positions", text.context, self.positions);
         require(text.context <= self.positions, "data.text.context", problem)?;
         check_memory(self.microbatch, text.context, 1)?;
-        let told = self.masking.map_or(1, |share| hidden_tokens(share, text.context as usize));
-        check_memory(self.microbatch, told as u32, self.masking.map_or(1, |_| self.vocabulary))
+        let predicted =
+            self.masking.map_or(1, |share| masked_token_count(share, text.context as usize));
+        check_memory(self.microbatch, predicted as u32, self.masking.map_or(1, |_| self.vocabulary))
     }
 
-    fn learns_hidden_tokens(&self) -> bool {
+    fn supports_masked_tokens(&self) -> bool {
         true
     }
 
@@ -171,16 +172,18 @@ impl Family for Encoder {
         let microbatch = microbatch_bytes(sizes, self.masking.unwrap_or(0.0), data);
         match &self.lora {
             Some(lora) => adapters::memory(self, lora, microbatch, data),
-            None => Memory::of_microbatch(microbatch),
+            None => Memory::from_microbatch(microbatch),
         }
     }
 
-    fn in_words(&self, outputs: usize) -> String {
+    fn describe(&self, outputs: usize) -> String {
         let Self { layers, width, .. } = self;
         if self.lora.is_some() {
             let hash = self.base.as_deref().unwrap_or_default();
             let base = match &self.origin {
-                Some(Origin { name, .. }) => format!("the base model {}", shown(name, hash)),
+                Some(Origin { name, .. }) => {
+                    format!("the base model {}", describe_base(name, hash))
+                }
                 None => "a base model".to_owned(),
             };
             if self.pairs {
@@ -211,7 +214,7 @@ impl Family for Encoder {
         match (&self.lora, &self.base) {
             (Some(lora), _) => {
                 let task = "FEATURE_EXTRACTION";
-                let base = self.origin.as_ref().map(Origin::named);
+                let base = self.origin.as_ref().map(Origin::name_and_revision);
                 Export::Adapters(AdapterExport { lora, base, task, transposed: false })
             }
             (None, None) => Export::Transformers(whole::config(self)),
@@ -245,9 +248,9 @@ mod tests {
 
     #[test]
     fn at_least_one_token_is_hidden_and_never_more_than_there_are() {
-        let of = |tokens| hidden_tokens(0.15, tokens);
+        let of = |tokens| masked_token_count(0.15, tokens);
         assert_eq!([0, 1, 3, 10, 32, 128].map(of), [0, 1, 1, 2, 5, 19]);
-        assert_eq!(hidden_tokens(f64::NAN, 4), 1);
-        assert_eq!(hidden_tokens(1e9, 4), 4);
+        assert_eq!(masked_token_count(f64::NAN, 4), 1);
+        assert_eq!(masked_token_count(1e9, 4), 4);
     }
 }

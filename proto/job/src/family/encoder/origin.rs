@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::family::pretrained::{MAX_BYTES, check_about};
+use crate::family::pretrained::{MAX_BYTES, check_model_origin};
 use crate::spec::{SpecError, require};
 
 /// A public model on the model hub.
@@ -26,13 +26,13 @@ pub struct Origin {
 
 impl Origin {
     /// Name and commit.
-    pub(super) fn named(&self) -> (&str, Option<&str>) {
+    pub(super) fn name_and_revision(&self) -> (&str, Option<&str>) {
         (&self.name, self.revision.as_deref())
     }
 
     pub(super) fn check(&self) -> Result<(), SpecError> {
-        let (name, revision) = self.named();
-        check_about("model.origin", name, revision, self.licence.as_deref())?;
+        let (name, revision) = self.name_and_revision();
+        check_model_origin("model.origin", name, revision, self.licence.as_deref())?;
         require(self.bytes <= MAX_BYTES, "model.origin.bytes", "exceeds the maximum file size")
     }
 }

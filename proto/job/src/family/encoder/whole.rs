@@ -38,37 +38,37 @@ pub(super) fn layout(encoder: &Encoder, logits: Option<usize>) -> ParameterLayou
         let name = format!("bert.embeddings.{part}_embeddings.weight");
         layout.push(name, vec![rows, width], width, Initial::Uniform);
     }
-    normalisation(&mut layout, "bert.embeddings", width);
+    push_layer_norm(&mut layout, "bert.embeddings", width);
     for i in 0..encoder.layers {
         let name = |part: &str| format!("bert.encoder.layer.{i}.{part}");
         for part in ["query", "key", "value"] {
-            map(&mut layout, &name(&format!("attention.self.{part}")), width, width);
+            push_linear(&mut layout, &name(&format!("attention.self.{part}")), width, width);
         }
-        map(&mut layout, &name("attention.output.dense"), width, width);
-        normalisation(&mut layout, &name("attention.output"), width);
-        map(&mut layout, &name("intermediate.dense"), width, hidden);
-        map(&mut layout, &name("output.dense"), hidden, width);
-        normalisation(&mut layout, &name("output"), width);
+        push_linear(&mut layout, &name("attention.output.dense"), width, width);
+        push_layer_norm(&mut layout, &name("attention.output"), width);
+        push_linear(&mut layout, &name("intermediate.dense"), width, hidden);
+        push_linear(&mut layout, &name("output.dense"), hidden, width);
+        push_layer_norm(&mut layout, &name("output"), width);
     }
     match logits {
-        Some(logits) => map(&mut layout, "classifier", width, logits),
+        Some(logits) => push_linear(&mut layout, "classifier", width, logits),
         None => {
             let tokens = vec![encoder.vocabulary as usize];
-            layout.push("cls.predictions.bias".into(), tokens, width, Initial::All(0.0));
-            map(&mut layout, "cls.predictions.transform.dense", width, width);
-            normalisation(&mut layout, "cls.predictions.transform", width);
+            layout.push("cls.predictions.bias".into(), tokens, width, Initial::Constant(0.0));
+            push_linear(&mut layout, "cls.predictions.transform.dense", width, width);
+            push_layer_norm(&mut layout, "cls.predictions.transform", width);
         }
     }
     layout
 }
 
-fn map(layout: &mut ParameterLayout, name: &str, inputs: usize, outputs: usize) {
-    layout.push_linear(name, inputs, outputs, Initial::All(0.0));
+fn push_linear(layout: &mut ParameterLayout, name: &str, inputs: usize, outputs: usize) {
+    layout.push_linear(name, inputs, outputs, Initial::Constant(0.0));
 }
 
-fn normalisation(layout: &mut ParameterLayout, name: &str, width: usize) {
-    layout.push(format!("{name}.LayerNorm.weight"), vec![width], width, Initial::All(1.0));
-    layout.push(format!("{name}.LayerNorm.bias"), vec![width], width, Initial::All(0.0));
+fn push_layer_norm(layout: &mut ParameterLayout, name: &str, width: usize) {
+    layout.push(format!("{name}.LayerNorm.weight"), vec![width], width, Initial::Constant(1.0));
+    layout.push(format!("{name}.LayerNorm.bias"), vec![width], width, Initial::Constant(0.0));
 }
 
 /// Returns the `config.json` for transformers. A classifier is declared as `BertModel`, because no transformers class

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::shapes::numbers;
+use super::shapes::element_count;
 use super::step::Step;
 use super::{Graph, size};
-use crate::family::pretrained::{PublicFile, check_about};
+use crate::family::pretrained::{PublicFile, check_model_origin};
 use crate::spec::{SpecError, require};
 
 /// The pretrained model that a custom network builds on.
@@ -56,7 +56,7 @@ impl FrozenTensor {
 impl GraphBase {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let (revision, licence) = (self.revision.as_deref(), self.licence.as_deref());
-        check_about("model.base", &self.name, revision, licence)?;
+        check_model_origin("model.base", &self.name, revision, licence)?;
         let problem = format!("{:?} is not a safetensors file", self.file.name);
         require(self.file.name.ends_with(".safetensors"), "model.base.file", problem)?;
         self.file.check("model.base.file")
@@ -65,7 +65,7 @@ impl GraphBase {
 
 impl Graph {
     /// All tensors that steps can read, with their shapes.
-    pub fn shapes_of_tensors(&self) -> impl Iterator<Item = (&str, &[u32])> {
+    pub fn tensor_shapes(&self) -> impl Iterator<Item = (&str, &[u32])> {
         let trained = self.tensors.iter().map(|tensor| (&*tensor.name, &*tensor.shape));
         let frozen = self.base.iter().flat_map(|base| &base.frozen);
         trained.chain(frozen.map(|tensor| (&*tensor.name, &*tensor.shape)))
@@ -73,7 +73,7 @@ impl Graph {
 
     /// Returns, for each value, whether it depends only on the record and frozen tensors, and so is constant across
     /// rounds.
-    pub fn fixed(&self) -> Vec<bool> {
+    pub fn frozen_values(&self) -> Vec<bool> {
         let Some(base) = &self.base else {
             return vec![false; self.inputs.len() + self.steps.len()];
         };
@@ -91,7 +91,7 @@ impl Graph {
 
     /// Whether the only trained step is a linear layer on frozen features.
     pub(crate) fn trains_head_alone(&self) -> bool {
-        let fixed = self.fixed();
+        let fixed = self.frozen_values();
         let trained = self.steps.iter().zip(fixed.iter().skip(self.inputs.len()));
         let trained: Vec<&Step> =
             trained.filter(|(_, is_fixed)| !**is_fixed).map(|(step, _)| step).collect();
@@ -99,43 +99,43 @@ impl Graph {
     }
 
     /// Returns the constant values that the trained part reads, which are cached per record.
-    pub fn kept(&self, fixed: &[bool]) -> Vec<usize> {
+    pub fn cached_values(&self, fixed: &[bool]) -> Vec<usize> {
         let is_fixed = |value: usize| fixed.get(value).copied().unwrap_or(false);
         let last = (self.inputs.len() + self.steps.len()).saturating_sub(1);
-        let mut kept: Vec<usize> = Vec::new();
+        let mut cached: Vec<usize> = Vec::new();
         for (number, step) in (self.inputs.len()..).zip(&self.steps) {
             if !is_fixed(number) {
-                kept.extend(step.values().into_iter().map(|value| value as usize));
+                cached.extend(step.values().into_iter().map(|value| value as usize));
             }
         }
-        kept.extend([last]);
+        cached.extend([last]);
         // Inputs are available without caching.
-        kept.retain(|value| *value >= self.inputs.len() && is_fixed(*value));
-        kept.sort_unstable();
-        kept.dedup();
-        kept
+        cached.retain(|value| *value >= self.inputs.len() && is_fixed(*value));
+        cached.sort_unstable();
+        cached.dedup();
+        cached
     }
 
     /// Returns the cached bytes per record.
-    pub(super) fn bytes_kept(&self) -> u64 {
+    pub(super) fn cached_bytes(&self) -> u64 {
         let Ok(shapes) = self.shapes() else { return u64::MAX };
-        let kept = self.kept(&self.fixed());
-        let sizes = kept.iter().filter_map(|value| shapes.get(*value));
-        let sizes = sizes.map(|shape| numbers(shape).unwrap_or(u64::MAX));
+        let cached = self.cached_values(&self.frozen_values());
+        let sizes = cached.iter().filter_map(|value| shapes.get(*value));
+        let sizes = sizes.map(|shape| element_count(shape).unwrap_or(u64::MAX));
         sizes.fold(0, u64::saturating_add).saturating_mul(4)
     }
 
     /// Whether anything comes from the base's file.
     pub(super) fn uses_base(&self) -> bool {
-        let begins = self.tensors.iter().any(|tensor| tensor.base.is_some());
-        begins || self.base.as_ref().is_some_and(|base| !base.frozen.is_empty())
+        let has_fine_tuned = self.tensors.iter().any(|tensor| tensor.base.is_some());
+        has_fine_tuned || self.base.as_ref().is_some_and(|base| !base.frozen.is_empty())
     }
 
     /// Bytes of the tensors that come from the file.
-    pub(super) fn bytes_of_base(&self) -> u64 {
+    pub(super) fn base_bytes(&self) -> u64 {
         let frozen = self.base.iter().flat_map(|base| &base.frozen).map(|tensor| &tensor.shape);
-        let begun = self.tensors.iter().filter(|tensor| tensor.base.is_some());
-        let shapes = frozen.chain(begun.map(|tensor| &tensor.shape));
+        let fine_tuned = self.tensors.iter().filter(|tensor| tensor.base.is_some());
+        let shapes = frozen.chain(fine_tuned.map(|tensor| &tensor.shape));
         let sizes = shapes.map(|shape| size(shape).unwrap_or(u64::MAX));
         sizes.fold(0, u64::saturating_add).saturating_mul(4)
     }
@@ -170,17 +170,17 @@ mod tests {
         use crate::family::Family as _;
         let network = tuned();
         network.validate().unwrap();
-        assert_eq!(network.fixed(), [true, true, true, false]);
-        assert_eq!(network.kept(&network.fixed()), [2]);
+        assert_eq!(network.frozen_values(), [true, true, true, false]);
+        assert_eq!(network.cached_values(&network.frozen_values()), [2]);
         assert!(network.trains_head_alone());
-        assert_eq!((network.bytes_kept(), network.bytes_of_base()), (16, 48));
+        assert_eq!((network.cached_bytes(), network.base_bytes()), (16, 48));
         // Only the head is trained and transmitted.
         assert_eq!((network.parameters(3, 2), network.layout(3, 2).total()), (Some(8), 8));
         let memory = network.memory(&crate::spec::DataSpec::new(
             crate::spec::LabelSpec::binary("y", "1", "0"),
             Vec::new(),
         ));
-        assert_eq!((memory.frozen, memory.kept_per_record), (96, 16));
+        assert_eq!((memory.frozen, memory.cached_per_record), (96, 16));
     }
 
     #[test]

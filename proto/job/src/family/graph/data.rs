@@ -1,17 +1,17 @@
 //! Validates a custom network's inputs and output against the job's data section.
 
-use super::shapes::numbers;
+use super::shapes::element_count;
 use super::{Graph, InputKind, Target};
 use crate::spec::{DataSpec, FeatureSpec, SpecError};
 
 impl Graph {
     /// Checks the inputs and output against the data.
     pub(super) fn check_data(&self, data: &DataSpec) -> Result<(), SpecError> {
-        self.check_told(data)?;
+        self.check_supervision(data)?;
         self.check_kinds(data)?;
         let tokens = data.text.as_ref().map_or(0, |text| u64::from(text.vocabulary()));
         let shapes = self.shapes_for(tokens)?;
-        let (read, width) = (self.numbers_read(), data.input_width() as u64);
+        let (read, width) = (self.input_len(), data.input_width() as u64);
         let learns_others = self.target == Some(Target::Features);
         let fits = match learns_others {
             true => read.is_some_and(|read| read < width),
@@ -20,7 +20,9 @@ impl Graph {
         if !fits {
             let read = read.map_or("too many".to_owned(), |read| read.to_string());
             let what = match learns_others {
-                true => "with `target = \"features\"` the remaining features are the targets, and at least one is needed",
+                true => {
+                    "with `target = \"features\"` the remaining features are the targets, and at least one is needed"
+                }
                 false => {
                     "a column is one number, a category one for each value, a text one for each token"
                 }
@@ -29,7 +31,7 @@ impl Graph {
                 format!("they take {read} numbers of a record, the data have {width}: {what}");
             return Err(SpecError::new("model.inputs", problem));
         }
-        self.check_rows(data, &shapes)?;
+        self.check_indices(data, &shapes)?;
         let answer = shapes.last().map_or(&[][..], Vec::as_slice);
         match self.target {
             Some(target) => self.check_target(target, data, answer),
@@ -38,7 +40,7 @@ impl Graph {
     }
 
     /// Checks that the data provides the network's label or target.
-    fn check_told(&self, data: &DataSpec) -> Result<(), SpecError> {
+    fn check_supervision(&self, data: &DataSpec) -> Result<(), SpecError> {
         let (field, problem) = match self.target {
             Some(_) if data.text.is_some() => (
                 "model.target",
@@ -78,8 +80,9 @@ impl Graph {
             (0, _) => "one for each class",
             _ => "one for each interval",
         };
-        let problem =
-            format!("the last step gives {answer:?}, but the output must be [1, {outputs}]: {what}");
+        let problem = format!(
+            "the last step gives {answer:?}, but the output must be [1, {outputs}]: {what}"
+        );
         Err(SpecError::new("model.steps", problem))
     }
 
@@ -100,10 +103,10 @@ impl Graph {
 
     /// Checks that index inputs read block features bounded by 0 and the last row, so that the scaled value 1 selects
     /// that row.
-    fn check_rows(&self, data: &DataSpec, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
+    fn check_indices(&self, data: &DataSpec, shapes: &[Vec<u64>]) -> Result<(), SpecError> {
         let mut start = 0u64;
         for ((number, input), shape) in self.inputs.iter().enumerate().zip(shapes) {
-            let end = start.saturating_add(numbers(shape).unwrap_or(u64::MAX));
+            let end = start.saturating_add(element_count(shape).unwrap_or(u64::MAX));
             if let Some(count) = input.count {
                 let last = f64::from(count.saturating_sub(1));
                 let mut before = 0u64;

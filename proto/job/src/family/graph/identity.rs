@@ -5,11 +5,11 @@ use serde_json::{Value as Json, json};
 
 use super::step::{Combine, Map, Reduce, Step};
 use super::{Graph, Target};
-use crate::family::pretrained::shown;
+use crate::family::pretrained::describe_base;
 use tributary_ledger::canonical_json;
 
 /// How a step appears in the description.
-enum Part {
+enum StepDescription {
     /// A counted layer, with its singular and plural names.
     Counted(&'static str, &'static str),
     /// A function without weights, listed once under its job file name.
@@ -51,18 +51,20 @@ impl Graph {
     }
 
     /// Describes the network's layers and functions, in order of first appearance.
-    pub(super) fn words(&self) -> String {
+    pub(super) fn describe_network(&self) -> String {
         let (mut counted, mut functions) = (Vec::<(&str, &str, usize)>::new(), Vec::new());
         for step in &self.steps {
-            match part(step) {
-                Part::Counted(one, several) => {
+            match describe_step(step) {
+                StepDescription::Counted(one, several) => {
                     match counted.iter_mut().find(|(known, ..)| *known == one) {
                         Some((.., count)) => *count += 1,
                         None => counted.push((one, several, 1)),
                     }
                 }
-                Part::Function(name) if !functions.contains(&name) => functions.push(name),
-                Part::Function(_) | Part::Nothing => {}
+                StepDescription::Function(name) if !functions.contains(&name) => {
+                    functions.push(name)
+                }
+                StepDescription::Function(_) | StepDescription::Nothing => {}
             }
         }
         let counted = counted.into_iter().map(|(one, several, count)| match count {
@@ -90,7 +92,7 @@ impl Graph {
             None => "",
         };
         let begins = self.base.as_ref().map_or(String::new(), |base| {
-            let model = shown(&base.name, &base.file.sha256);
+            let model = describe_base(&base.name, &base.file.sha256);
             format!("; it begins with the public weights of {model}, which this agency holds")
         });
         format!("a network of the researcher's own: {parts}{begins}{learns}; graph {}", self.hash())
@@ -98,32 +100,32 @@ impl Graph {
 }
 
 /// Classifies a step. The match is exhaustive, because stewards approve a network by this description alone.
-fn part(step: &Step) -> Part {
+fn describe_step(step: &Step) -> StepDescription {
     match step {
-        Step::Conv(_) => Part::Counted("convolution", "convolutions"),
-        Step::Recurrent(_) => Part::Counted("recurrent layer", "recurrent layers"),
-        Step::Attention(_) => Part::Counted("attention", "attentions"),
-        Step::Embedding(_) => Part::Counted("embedding", "embeddings"),
-        Step::Norm(_) => Part::Counted("norm", "norms"),
-        Step::Linear(_) => Part::Counted("linear map", "linear maps"),
-        Step::Matmul(_) => Part::Counted("product of values", "products of values"),
-        Step::Pool(_) => Part::Counted("pooling", "poolings"),
-        Step::Parameter(_) => Part::Counted("learned value", "learned values"),
-        Step::Constant(_) => Part::Counted("constant", "constants"),
-        Step::Map(Map { f, .. }) => Part::Function(word(f)),
-        Step::Combine(Combine { f, .. }) => Part::Function(word(f)),
-        Step::Reduce(Reduce { f, .. }) => Part::Function(word(f)),
+        Step::Conv(_) => StepDescription::Counted("convolution", "convolutions"),
+        Step::Recurrent(_) => StepDescription::Counted("recurrent layer", "recurrent layers"),
+        Step::Attention(_) => StepDescription::Counted("attention", "attentions"),
+        Step::Embedding(_) => StepDescription::Counted("embedding", "embeddings"),
+        Step::Norm(_) => StepDescription::Counted("norm", "norms"),
+        Step::Linear(_) => StepDescription::Counted("linear map", "linear maps"),
+        Step::Matmul(_) => StepDescription::Counted("product of values", "products of values"),
+        Step::Pool(_) => StepDescription::Counted("pooling", "poolings"),
+        Step::Parameter(_) => StepDescription::Counted("learned value", "learned values"),
+        Step::Constant(_) => StepDescription::Counted("constant", "constants"),
+        Step::Map(Map { f, .. }) => StepDescription::Function(function_name(f)),
+        Step::Combine(Combine { f, .. }) => StepDescription::Function(function_name(f)),
+        Step::Reduce(Reduce { f, .. }) => StepDescription::Function(function_name(f)),
         Step::Softmax(_) | Step::Dropout(_) | Step::Fill(_) | Step::Resize(_) | Step::Pad(_) => {
-            Part::Function(step.name().to_owned())
+            StepDescription::Function(step.name().to_owned())
         }
         Step::Reshape(_) | Step::Cat(_) | Step::Permute(_) | Step::Slice(_) | Step::Expand(_) => {
-            Part::Nothing
+            StepDescription::Nothing
         }
     }
 }
 
 /// Returns a function's name in job files.
-fn word(function: &impl Serialize) -> String {
+fn function_name(function: &impl Serialize) -> String {
     match serde_json::to_value(function) {
         Ok(Json::String(word)) => word,
         _ => String::new(),

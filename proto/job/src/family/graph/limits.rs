@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Graph;
-use super::shapes::numbers;
+use super::shapes::element_count;
 use super::step::{Attention, Conv, Linear, Matmul, Pool, Recurrent, Step, Value};
 use crate::spec::{Mistakes, SpecError, require};
 use tributary_ledger::canonical_json;
@@ -27,7 +27,7 @@ const MAX_TENSORS: usize = 4096;
 const MAX_CONSTANTS: usize = 65_536;
 
 /// Approximate tensor operations per time step of a recurrent layer.
-const OPERATIONS_A_TIME: u64 = 16;
+const OPERATIONS_PER_TIME_STEP: u64 = 16;
 
 /// The memory and compute cost of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,15 +49,15 @@ impl Graph {
         });
         let constants: usize = constants.sum();
         let mut found = Mistakes::default();
-        for (field, what, there, most) in [
+        for (field, what, count, max) in [
             ("model.inputs", "inputs", self.inputs.len(), MAX_INPUTS),
             ("model.steps", "steps", self.steps.len(), MAX_STEPS),
             ("model.steps", "numbers in steps \"constant\"", constants, MAX_CONSTANTS),
-            ("model.tensors", "tensors", self.shapes_of_tensors().count(), MAX_TENSORS),
+            ("model.tensors", "tensors", self.tensor_shapes().count(), MAX_TENSORS),
         ] {
-            found.unless(there <= most, field, &format!("{there} {what}, at most {most}"));
+            found.require(count <= max, field, &format!("{count} {what}, at most {max}"));
         }
-        found.end()?;
+        found.into_result()?;
         let bytes = canonical_json(self).map_or(usize::MAX, |text| text.len());
         let problem = format!(
             "{bytes} bytes as JSON, at most {MAX_BYTES}: long names and constants take most of them"
@@ -67,27 +67,27 @@ impl Graph {
 
     /// Returns the per-record cost of the trained part (every round) and of the frozen part (once).
     pub fn efforts(&self) -> [Effort; 2] {
-        let most = Effort { numbers: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };
-        let Ok(shapes) = self.shapes() else { return [most; 2] };
+        let max = Effort { numbers: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };
+        let Ok(shapes) = self.shapes() else { return [max; 2] };
         let tensors = self
-            .shapes_of_tensors()
+            .tensor_shapes()
             .map(|(name, shape)| (name, shape.iter().copied().map(u64::from).collect()));
-        let read = Read { shapes: &shapes, tensors: tensors.collect() };
-        let given = shapes.iter().skip(self.inputs.len());
-        let steps = self.steps.iter().zip(given);
-        let steps = steps.map(|(step, given)| read.by(step, given).unwrap_or(most));
-        let nothing = Effort { numbers: 0, multiply_adds: 0, operations: 0 };
+        let read = CostEstimator { shapes: &shapes, tensors: tensors.collect() };
+        let output = shapes.iter().skip(self.inputs.len());
+        let steps = self.steps.iter().zip(output);
+        let steps = steps.map(|(step, output)| read.step_cost(step, output).unwrap_or(max));
+        let zero = Effort { numbers: 0, multiply_adds: 0, operations: 0 };
         let inputs = shapes
             .iter()
             .take(self.inputs.len())
-            .map(|shape| Effort { numbers: numbers(shape).unwrap_or(u64::MAX), ..nothing });
+            .map(|shape| Effort { numbers: element_count(shape).unwrap_or(u64::MAX), ..zero });
         let add = |all: Effort, one: Effort| Effort {
             numbers: all.numbers.saturating_add(one.numbers),
             multiply_adds: all.multiply_adds.saturating_add(one.multiply_adds),
             operations: all.operations.saturating_add(one.operations),
         };
-        let each = inputs.chain(steps).zip(self.fixed());
-        each.fold([nothing; 2], |[trained, fixed], (one, is_fixed)| match is_fixed {
+        let each = inputs.chain(steps).zip(self.frozen_values());
+        each.fold([zero; 2], |[trained, fixed], (one, is_fixed)| match is_fixed {
             true => [trained, add(fixed, one)],
             false => [add(trained, one), fixed],
         })
@@ -95,16 +95,16 @@ impl Graph {
 }
 
 /// Estimates step costs from validated value and tensor shapes.
-struct Read<'a> {
+struct CostEstimator<'a> {
     shapes: &'a [Vec<u64>],
     tensors: BTreeMap<&'a str, Vec<u64>>,
 }
 
-impl Read<'_> {
+impl CostEstimator<'_> {
     /// Returns the cost of a step with the given output shape; `None` on overflow.
-    fn by(&self, step: &Step, given: &[u64]) -> Option<Effort> {
-        let (size, mut operations) = (numbers(given)?, 1);
-        let (kept, multiply_adds) = match step {
+    fn step_cost(&self, step: &Step, output: &[u64]) -> Option<Effort> {
+        let (size, mut operations) = (element_count(output)?, 1);
+        let (saved, multiply_adds) = match step {
             Step::Linear(Linear { x, .. }) | Step::Matmul(Matmul { x, .. }) => {
                 (0, size.checked_mul(*self.value(*x)?.last()?)?)
             }
@@ -112,14 +112,14 @@ impl Read<'_> {
                 // Each output element sums over one filter. In a transposed convolution, each input element is spread
                 // over one.
                 let weight = self.tensors.get(weight.as_str())?;
-                let filter = numbers(weight.get(1..)?)?;
-                let filtered = if *transposed { numbers(self.value(*x)?)? } else { size };
+                let filter = element_count(weight.get(1..)?)?;
+                let filtered = if *transposed { element_count(self.value(*x)?)? } else { size };
                 let multiply_adds = filtered.checked_mul(filter)?;
                 // The gradient needs all unfolded windows and, with groups, a per-record weight gradient. Both take
                 // half the memory of an activation.
                 let windows = multiply_adds.checked_div(*weight.first()?)?;
                 let windows = windows.checked_mul(u64::from(*groups))?;
-                let own = if *groups > 1 { numbers(weight)? } else { 0 };
+                let own = if *groups > 1 { element_count(weight)? } else { 0 };
                 (windows.checked_add(own)?.div_ceil(2), multiply_adds)
             }
             Step::Pool(Pool { size: window, to, .. }) if to.is_empty() => {
@@ -128,10 +128,10 @@ impl Read<'_> {
             }
             Step::Pool(Pool { x, .. }) => {
                 // Adaptive windows cover the input and overlap by at most two elements per dimension.
-                let mut sides = self.value(*x)?.iter().zip(given).skip(2);
-                let images = numbers(given.get(..2)?)?;
-                let read = sides.try_fold(images, |all, (read, given)| {
-                    all.checked_mul(read.checked_add(given.checked_mul(2)?)?)
+                let mut sides = self.value(*x)?.iter().zip(output).skip(2);
+                let images = element_count(output.get(..2)?)?;
+                let read = sides.try_fold(images, |all, (read, output)| {
+                    all.checked_mul(read.checked_add(output.checked_mul(2)?)?)
                 });
                 (0, read?)
             }
@@ -139,21 +139,21 @@ impl Read<'_> {
                 let ([.., width], [.., keys, _]) = (self.value(*q)?, self.value(*k)?) else {
                     return None;
                 };
-                let values = given.last()?;
+                let values = output.last()?;
                 let scores = size.checked_div(*values)?.checked_mul(*keys)?;
                 (scores, scores.checked_mul(width.checked_add(*values)?)?)
             }
             Step::Recurrent(Recurrent { x, kind, input_weight, state_weight, .. }) => {
-                let weight = |name: &String| numbers(self.tensors.get(name.as_str())?);
+                let weight = |name: &String| element_count(self.tensors.get(name.as_str())?);
                 let each = weight(input_weight)?.checked_add(weight(state_weight)?)?;
                 let sequences = self.value(*x)?;
-                let times = numbers(sequences.get(..2)?)?;
-                operations = sequences.get(1)?.checked_mul(OPERATIONS_A_TIME)?;
+                let times = element_count(sequences.get(..2)?)?;
+                operations = sequences.get(1)?.checked_mul(OPERATIONS_PER_TIME_STEP)?;
                 (size.checked_mul(kind.gates())?, times.checked_mul(each)?)
             }
             _ => (0, 0),
         };
-        Some(Effort { numbers: size.checked_add(kept)?, multiply_adds, operations })
+        Some(Effort { numbers: size.checked_add(saved)?, multiply_adds, operations })
     }
 
     fn value(&self, value: Value) -> Option<&[u64]> {

@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::cox::check_intervals;
-use super::{Family, Memory, TrainedBy, bounded};
+use super::{Family, Memory, TrainedBy, check_bounded};
 use crate::calibration::OutputLayer;
 use crate::model::layout::{Initial, ParameterLayout};
 use crate::serde_defaults::{is_default, is_number, number};
@@ -126,7 +126,7 @@ impl Family for Graph {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        bounded("model.microbatch", self.microbatch, 256)?;
+        check_bounded("model.microbatch", self.microbatch, 256)?;
         self.check_size()?;
         if let Some(base) = &self.base {
             base.check()?;
@@ -153,7 +153,7 @@ impl Family for Graph {
         self.target.is_some()
     }
 
-    fn own_network(&self) -> Option<&Graph> {
+    fn custom_network(&self) -> Option<&Graph> {
         Some(self)
     }
 
@@ -168,9 +168,9 @@ impl Family for Graph {
         for tensor in &self.tensors {
             let shape = tensor.shape.iter().map(|size| *size as usize).collect();
             let initial = match tensor.initial {
-                GraphInitial::Uniform(bound) => Initial::Within(bound),
+                GraphInitial::Uniform(bound) => Initial::UniformWithin(bound),
                 GraphInitial::Normal(deviation) => Initial::Normal(deviation),
-                GraphInitial::Fill(value) => Initial::All(value),
+                GraphInitial::Fill(value) => Initial::Constant(value),
             };
             layout.push(tensor.name.clone(), shape, 1, initial);
         }
@@ -198,9 +198,9 @@ impl Family for Graph {
         let numbers = trained.numbers.saturating_mul(self.microbatch.into());
         // The frozen part runs one record at a time without gradients. A microbatch holds each record's inputs and
         // cached values.
-        let kept = self.bytes_kept();
+        let kept = self.cached_bytes();
         let read = match &self.base {
-            Some(_) => self.numbers_read().unwrap_or(u64::MAX).saturating_mul(4),
+            Some(_) => self.input_len().unwrap_or(u64::MAX).saturating_mul(4),
             None => 0,
         };
         let entering = kept.saturating_add(read).saturating_mul(self.microbatch.into());
@@ -208,13 +208,13 @@ impl Family for Graph {
         Memory {
             microbatch: Some(numbers.saturating_mul(BYTES_PER_NUMBER).saturating_add(once)),
             // Loading the file holds two copies of each tensor.
-            frozen: self.bytes_of_base().saturating_mul(2),
-            kept_per_record: kept,
+            frozen: self.base_bytes().saturating_mul(2),
+            cached_per_record: kept,
         }
     }
 
-    fn in_words(&self, _: usize) -> String {
-        self.words()
+    fn describe(&self, _: usize) -> String {
+        self.describe_network()
     }
 }
 

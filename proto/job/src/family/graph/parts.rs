@@ -8,7 +8,7 @@ use crate::model::layout::MAX_PARAMETERS;
 use crate::spec::{MAX_VOCABULARY, Mistakes, SpecError, check_line};
 
 /// Maximum characters in a tensor name.
-const MAX_NAME: usize = 256;
+const MAX_NAME_CHARS: usize = 256;
 
 /// The key that safetensors reserves, which cannot be a tensor name.
 const RESERVED: &str = "__metadata__";
@@ -26,7 +26,7 @@ impl Graph {
         let mut found = Mistakes::default();
         for (number, input) in self.inputs.iter().enumerate() {
             if let Some(problem) = input.problem() {
-                found.say("model.inputs", format!("value {number}: {problem}"));
+                found.report("model.inputs", format!("value {number}: {problem}"));
             }
         }
         let mut names = BTreeSet::new();
@@ -36,19 +36,19 @@ impl Graph {
                 continue;
             }
             for name in named.filter(|name| !names.insert(*name)) {
-                found.say("model.tensors", format!("{name:?} is listed twice"));
+                found.report("model.tensors", format!("{name:?} is listed twice"));
             }
-            if !tensor.begins_with_numbers() {
+            if !tensor.has_valid_initial() {
                 let problem = format!(
                     "{:?}: `initial` is between 0 and {MAX_INITIAL:e}, of `fill` also below 0",
                     tensor.name
                 );
-                found.say("model.tensors", problem);
+                found.report("model.tensors", problem);
             }
             if let Some(from) = &tensor.base {
                 found.check(check_name(from));
                 let problem = "is missing: a tensor takes its initial weights from this file";
-                found.unless(self.base.is_some(), "model.base", problem);
+                found.require(self.base.is_some(), "model.base", problem);
             }
         }
         for tensor in self.base.iter().flat_map(|base| &base.frozen) {
@@ -56,7 +56,7 @@ impl Graph {
             if named.into_iter().flatten().all(|name| found.check(check_name(name)))
                 && !names.insert(&tensor.name)
             {
-                found.say("model.base.frozen", format!("{:?} is listed twice", tensor.name));
+                found.report("model.base.frozen", format!("{:?} is listed twice", tensor.name));
             }
         }
         let normal = |tensor: &&GraphTensor| matches!(tensor.initial, GraphInitial::Normal(_));
@@ -67,8 +67,8 @@ impl Graph {
             "{drawn} values are initialised as `normal`, at most {MAX_NORMAL} are allowed: initialise the largest \
              tensors as `uniform`"
         );
-        found.unless(drawn <= MAX_NORMAL, "model.tensors", &problem);
-        found.end()
+        found.require(drawn <= MAX_NORMAL, "model.tensors", &problem);
+        found.into_result()
     }
 }
 
@@ -76,9 +76,9 @@ impl GraphInput {
     fn problem(&self) -> Option<String> {
         match (self.kind, self.count) {
             (InputKind::Index, Some(2..=MAX_VOCABULARY)) => None,
-            (InputKind::Index, _) => {
-                Some(format!("`count` must be the number of rows in its embedding table, 2 to {MAX_VOCABULARY}"))
-            }
+            (InputKind::Index, _) => Some(format!(
+                "`count` must be the number of rows in its embedding table, 2 to {MAX_VOCABULARY}"
+            )),
             (_, None) => None,
             (_, Some(_)) => Some("`count` is for the kind \"index\": leave it out".to_owned()),
         }
@@ -86,7 +86,7 @@ impl GraphInput {
 }
 
 impl GraphTensor {
-    fn begins_with_numbers(&self) -> bool {
+    fn has_valid_initial(&self) -> bool {
         match self.initial {
             GraphInitial::Uniform(bound) => (0.0..=MAX_INITIAL).contains(&bound),
             GraphInitial::Normal(deviation) => (0.0..=MAX_INITIAL).contains(&deviation),
@@ -96,9 +96,12 @@ impl GraphTensor {
 }
 
 fn check_name(name: &str) -> Result<(), SpecError> {
-    check_line("model.tensors", name, MAX_NAME)?;
+    check_line("model.tensors", name, MAX_NAME_CHARS)?;
     if name.is_empty() || name == RESERVED {
-        return Err(SpecError::new("model.tensors", format!("{name:?} is not a valid tensor name")));
+        return Err(SpecError::new(
+            "model.tensors",
+            format!("{name:?} is not a valid tensor name"),
+        ));
     }
     Ok(())
 }

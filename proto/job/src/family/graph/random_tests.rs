@@ -71,7 +71,7 @@ fn a_step_of_every_kind_fits() {
     let named = "1 convolution, 1 norm, 1 pooling, 1 linear map, 1 recurrent layer, 1 embedding, 1 learned value, \
                  1 constant, 1 attention, 1 product of values; functions: leaky_relu, resize, pad, add, fill, softmax, \
                  mean, dropout; graph ";
-    assert!(network.in_words(9).contains(named), "{}", network.in_words(9));
+    assert!(network.describe(9).contains(named), "{}", network.describe(9));
     let json = serde_json::to_value(&network.steps).unwrap();
     for (step, json) in network.steps.iter().zip(json.as_array().unwrap()) {
         assert_eq!(json["op"], step.name());

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::shapes::numbers;
+use super::shapes::element_count;
 use super::{Graph, InputKind, size};
 use crate::spec::{DataSpec, FeatureSpec, SpecError};
 
@@ -19,7 +19,7 @@ pub enum Target {
 
 impl Graph {
     /// Returns the number of feature values that the inputs consume; `None` on overflow.
-    pub fn numbers_read(&self) -> Option<u64> {
+    pub fn input_len(&self) -> Option<u64> {
         let mut inputs = self.inputs.iter();
         inputs.try_fold(0u64, |all, input| all.checked_add(size(&input.shape)?))
     }
@@ -34,16 +34,16 @@ impl Graph {
         let width = data.input_width() as u64;
         let wanted = match target {
             Target::Inputs => {
-                self.check_inputs_are_near()?;
+                self.check_inputs_are_numeric()?;
                 width
             }
             Target::Features => {
-                let read = self.numbers_read().unwrap_or(u64::MAX);
+                let read = self.input_len().unwrap_or(u64::MAX);
                 check_no_category(data, read)?;
                 width.saturating_sub(read)
             }
         };
-        if numbers(answer) == Some(wanted) {
+        if element_count(answer) == Some(wanted) {
             return Ok(());
         }
         let problem = format!(
@@ -52,7 +52,7 @@ impl Graph {
         Err(SpecError::new("model.steps", problem))
     }
 
-    fn check_inputs_are_near(&self) -> Result<(), SpecError> {
+    fn check_inputs_are_numeric(&self) -> Result<(), SpecError> {
         let rows = self.inputs.iter().position(|input| input.kind == InputKind::Index);
         let Some(number) = rows else { return Ok(()) };
         let problem = format!(

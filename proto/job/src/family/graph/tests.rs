@@ -81,7 +81,7 @@ fn usual_networks_have_the_shapes_of_pytorch() {
     let shapes = |text| {
         let (job, network) = sample(text);
         let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
-        let layout = ParameterLayout::of(&job.model, inputs, outputs);
+        let layout = ParameterLayout::from_model(&job.model, inputs, outputs);
         assert_eq!(job.model.parameters(inputs, outputs), Some(layout.total() as u64));
         assert_eq!(network.tensors[0].name, layout.tensors()[0].name);
         (layout.total(), network.shapes().unwrap())
@@ -150,7 +150,7 @@ fn numbers_are_learned_where_there_is_no_label() {
     let (job, network) = forecast();
     assert!(job.data.learns_numbers() && !job.data.has_label() && !job.data.is_language_model());
     assert_eq!((job.data.input_width(), job.data.output_width()), (10, 0));
-    assert_eq!((network.numbers_read(), job.model.parameters(10, 0)), (Some(7), Some(24)));
+    assert_eq!((network.input_len(), job.model.parameters(10, 0)), (Some(7), Some(24)));
     let read_all = FORECAST
         .replace("\"features\"", "\"inputs\"")
         .replace("shape = [1, 7]", "shape = [1, 10]")
@@ -168,20 +168,28 @@ fn numbers_are_learned_where_there_is_no_label() {
         let error = refused(text, from, to);
         assert!(error.contains(wanted), "{wanted}\n{error}");
     };
-    says(FORECAST, cost, category, "data.features: cost is a category, which cannot be a regression target");
-    let missing =
-        "data.label: is missing: specify the column to predict; for numbers there is `model.target`";
+    says(
+        FORECAST,
+        cost,
+        category,
+        "data.features: cost is a category, which cannot be a regression target",
+    );
+    let missing = "data.label: is missing: specify the column to predict; for numbers there is `model.target`";
     says(FORECAST, "target = \"features\"\n", "", missing);
     let label = "[data]\nlabel = { column = \"y\", positive = \"1\", negative = \"0\" }";
     says(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
     let times = "intervals = [1.0]\ninputs";
     says(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
-    let answer =
-        "gives [1, 3], but the output must have one number per target, in any shape: 4";
+    let answer = "gives [1, 3], but the output must have one number per target, in any shape: 4";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
     says(&narrow, "[1, 7]", "[1, 6]", answer);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");
-    says(&wide, "[1, 7]", "[1, 10]", "the remaining features are the targets, and at least one is needed");
+    says(
+        &wide,
+        "[1, 7]",
+        "[1, 10]",
+        "the remaining features are the targets, and at least one is needed",
+    );
     let evaluation = "[evaluation]\nbins = 4\n\n[training]";
     says(FORECAST, "[training]", evaluation, "evaluation.bins: numeric targets are evaluated");
     let groups = "[[data.groups]]\ncolumn = \"sex\"\nvalues = [\"f\", \"m\"]\n\n[evaluation]\n\n[fairness]\n\
@@ -200,7 +208,12 @@ fn numbers_are_learned_where_there_is_no_label() {
         looked_up.replace("  { name = \"b\", shape = [10], initial = { fill = 0.0 } },\n", "");
     let codes = "features = [{ kind = \"block\", prefix = \"c\", count = 10, min = 0, max = 7 }]\n";
     let looked_up = looked_up.replace(features, codes);
-    says(&looked_up, "shape = [1, 10]", rows, "embedding indices, which cannot be a regression target");
+    says(
+        &looked_up,
+        "shape = [1, 10]",
+        rows,
+        "embedding indices, which cannot be a regression target",
+    );
 }
 
 #[test]
@@ -210,10 +223,10 @@ fn what_is_learned_belongs_to_a_networks_name() {
     assert_ne!(plain.hash(), forecast.hash());
     let words = "1 linear map; it learns to predict numbers, and can repeat those of records that it was trained on; \
                  graph ";
-    assert!(forecast.in_words(0).contains(words), "{}", forecast.in_words(0));
+    assert!(forecast.describe(0).contains(words), "{}", forecast.describe(0));
     let copy = Graph { target: Some(Target::Inputs), ..forecast };
-    assert!(copy.in_words(0).contains("; it learns to reconstruct its inputs, and can repeat"));
-    assert!(plain.in_words(1).contains("own: 1 linear map; graph "));
+    assert!(copy.describe(0).contains("; it learns to reconstruct its inputs, and can repeat"));
+    assert!(plain.describe(1).contains("own: 1 linear map; graph "));
     assert!(!serde_json::to_string(&plain).unwrap().contains("target"));
 }
 
@@ -229,7 +242,7 @@ fn times_to_an_event_need_their_intervals() {
         .replace("family = \"graph\"", intervals)
         .replace("\"head.weight\", shape = [1, 16]", "\"head.weight\", shape = [2, 16]");
     let two = two.replace("\"head.bias\", shape = [1]", "\"head.bias\", shape = [2]");
-    assert!(sample(&two).1.learns_times());
+    assert!(sample(&two).1.is_time_to_event());
     let error = refused(&two, ", duration = \"weeks\"", "");
     assert!(
         error.contains("data.label.duration: is missing: `model.intervals` are for"),
@@ -274,7 +287,9 @@ fn every_limit_holds() {
     let mut large = digits.clone();
     (large.tensors[0].shape, large.tensors[0].initial) =
         (vec![8192, 4097], GraphInitial::Normal(0.1));
-    assert!(refused(large).contains("33562624 values are initialised as `normal`, at most 33554432"));
+    assert!(
+        refused(large).contains("33562624 values are initialised as `normal`, at most 33554432")
+    );
     let constants = |number: f64, count: usize| {
         let constant = Constant { shape: vec![count as u32], values: vec![number; count] };
         Graph { steps: vec![Step::Constant(constant)], tensors: Vec::new(), ..digits.clone() }
@@ -356,12 +371,12 @@ fn a_hash_names_what_is_computed_and_what_it_begins_with() {
     }
     let renamed = DIGITS.replace("body.10", "head");
     assert_ne!(sample(&renamed).1.hash(), hash);
-    let words = digits.in_words(10);
+    let words = digits.describe(10);
     let kinds = "a network of the researcher's own: 2 convolutions, 2 norms, 2 poolings, 1 linear map; \
                  functions: relu, dropout; graph ";
     assert_eq!(words, format!("{kinds}{hash}"));
     let says = |step: Json, wanted: &str| {
-        let words = network(json!([{ "shape": [1, 2] }]), &[], json!([step])).in_words(1);
+        let words = network(json!([{ "shape": [1, 2] }]), &[], json!([step])).describe(1);
         assert!(words.contains(&format!("own: {wanted}; graph")), "{words}");
     };
     says(json!({ "op": "constant", "shape": [1], "values": [1] }), "1 constant");

@@ -95,7 +95,7 @@ impl Step {
 
 impl Graph {
     /// Whether the network uses bicubic resizing, which needs a newer manifest version.
-    pub(crate) fn resizes_by_cubes(&self) -> bool {
+    pub(crate) fn uses_bicubic_resize(&self) -> bool {
         let is_new =
             |step: &Step| matches!(step, Step::Resize(step) if step.f == Interpolation::Cubic);
         self.steps.iter().any(is_new)

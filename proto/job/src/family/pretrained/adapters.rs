@@ -23,11 +23,11 @@ pub struct AdaptedMap {
 
 impl DecoderNetwork {
     /// Returns the layers of a block that the targets select, without duplicates and in forward order.
-    pub fn adapted(&self, block: u32, targets: &[LoraTarget]) -> Vec<AdaptedMap> {
-        let [width, hidden, heads, shared, own] =
+    pub fn adapted_layers(&self, block: u32, targets: &[LoraTarget]) -> Vec<AdaptedMap> {
+        let [width, hidden, heads, shared, head_width] =
             [self.width, self.hidden, self.heads, self.key_value_heads, self.head_width]
                 .map(|size| size as usize);
-        let (queries, keys) = (heads * own, shared * own);
+        let (queries, keys) = (heads * head_width, shared * head_width);
         let maps = match self.kind {
             // Query, key and value are one fused layer.
             DecoderKind::Gpt2 => vec![
@@ -46,7 +46,7 @@ impl DecoderNetwork {
                 (LoraTarget::Down, "mlp.down_proj", hidden, width),
             ],
         };
-        let block = self.block(block);
+        let block = self.block_name(block);
         let chosen = maps.into_iter().filter(|(target, ..)| targets.contains(target));
         let map = |(_, name, inputs, outputs)| AdaptedMap {
             name: format!("{block}.{name}"),
@@ -57,7 +57,7 @@ impl DecoderNetwork {
     }
 
     /// The name of a block.
-    pub fn block(&self, number: u32) -> String {
+    pub fn block_name(&self, number: u32) -> String {
         match self.kind {
             DecoderKind::Gpt2 => format!("transformer.h.{number}"),
             DecoderKind::Llama => format!("model.layers.{number}"),
@@ -80,8 +80,10 @@ impl DecoderNetwork {
 
 /// Counts the adapter parameters; `None` on overflow.
 pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u64> {
-    let sides =
-        network.adapted(0, &lora.targets).into_iter().map(|map| (map.inputs + map.outputs) as u64);
+    let sides = network
+        .adapted_layers(0, &lora.targets)
+        .into_iter()
+        .map(|map| (map.inputs + map.outputs) as u64);
     let of_block = u64::from(lora.rank).checked_mul(sides.sum())?;
     of_block.checked_mul(lora.blocks(network.layers).len() as u64)
 }
@@ -91,7 +93,7 @@ pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u6
 pub(super) fn layout(network: &DecoderNetwork, lora: &LoraSpec) -> ParameterLayout {
     let (mut layout, rank) = (ParameterLayout::empty(), lora.rank as usize);
     for block in lora.blocks(network.layers) {
-        for AdaptedMap { name, inputs, outputs } in network.adapted(block, &lora.targets) {
+        for AdaptedMap { name, inputs, outputs } in network.adapted_layers(block, &lora.targets) {
             layout.push_adapter(&format!("{PREFIX}.{name}"), inputs, outputs, rank);
         }
     }

@@ -98,13 +98,17 @@ impl PublicFile {
         if !(is_plain && (1..=200).contains(&self.name.len())) {
             return Err(SpecError::new(field, format!("{:?} is not a valid file name", self.name)));
         }
-        require(self.bytes <= MAX_BYTES, field, format!("{:?}: exceeds the maximum file size", self.name))?;
+        require(
+            self.bytes <= MAX_BYTES,
+            field,
+            format!("{:?}: exceeds the maximum file size", self.name),
+        )?;
         check_sha256(field, &self.sha256)
     }
 }
 
 /// Validates the name, revision and licence of a public model.
-pub(super) fn check_about(
+pub(super) fn check_model_origin(
     section: &str,
     name: &str,
     revision: Option<&str>,
@@ -119,7 +123,7 @@ pub(super) fn check_about(
 }
 
 /// Describes a public model for a steward. The name is untrusted, so the file's hash is shown too.
-pub(super) fn shown(name: &str, sha256: &str) -> String {
+pub(super) fn describe_base(name: &str, sha256: &str) -> String {
     format!("{name:?} (file {})", sha256.get(..12).unwrap_or_default())
 }
 
@@ -150,10 +154,11 @@ pub(super) fn check_files(
         files.iter().any(PublicFile::is_weights) && files.iter().any(PublicFile::is_config);
     let problem = format!("needs config.json and weights, at most {MAX_FILES} files in all");
     require(is_whole && files.len() <= MAX_FILES, "model.resolved", problem)?;
-    check_about("model.resolved", "", revision, licence)?;
+    check_model_origin("model.resolved", "", revision, licence)?;
     for file in files {
         let is_once = files.iter().filter(|other| other.name == file.name).count() == 1;
-        let problem = format!("{:?} is neither config.json nor weights, or is listed twice", file.name);
+        let problem =
+            format!("{:?} is neither config.json nor weights, or is listed twice", file.name);
         require((file.is_config() || file.is_weights()) && is_once, "model.resolved", problem)?;
         file.check("model.resolved.files")?;
     }
@@ -162,7 +167,7 @@ pub(super) fn check_files(
 
 impl Pretrained {
     /// Returns the number of texts per microbatch.
-    pub fn rows_at_once(&self) -> u32 {
+    pub fn microbatch_size(&self) -> u32 {
         self.microbatch.unwrap_or(1)
     }
 
@@ -184,13 +189,13 @@ impl Family for Pretrained {
         if found.check(self.resolved.check()) {
             found.check(self.lora.validate(self.resolved.network.layers));
             let problem = "0 leaves nothing to train";
-            found.unless(self.lora.layers != Some(0), "model.lora.layers", problem);
+            found.require(self.lora.layers != Some(0), "model.lora.layers", problem);
             let targets = self.resolved.network.check_targets(&self.lora.targets);
             found.check(targets.map_err(|problem| SpecError::new("model.lora.targets", problem)));
         }
         let is_few = self.microbatch.is_none_or(|rows| (1..=256).contains(&rows));
-        found.unless(is_few, "model.microbatch", "between 1 and 256");
-        found.end()
+        found.require(is_few, "model.microbatch", "between 1 and 256");
+        found.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -208,13 +213,14 @@ impl Family for Pretrained {
             format!("{}: the base reads {} tokens at most", text.context, network.positions);
         require(text.context <= network.positions, "data.text.context", problem)?;
         let tokens = text.tokenizer.vocabulary();
-        let problem = format!("{tokens} tokens, the base has embeddings for {}", network.vocabulary);
+        let problem =
+            format!("{tokens} tokens, the base has embeddings for {}", network.vocabulary);
         require(tokens <= network.vocabulary, "data.text.tokenizer.vocabulary", problem)?;
         // Whether one text fits depends on device and precision, so each node decides that for itself.
-        if self.rows_at_once() == 1 {
+        if self.microbatch_size() == 1 {
             return Ok(());
         }
-        check_memory(self.rows_at_once(), text.context, network.vocabulary)
+        check_memory(self.microbatch_size(), text.context, network.vocabulary)
     }
 
     fn parameters(&self, _: u64, _: u64) -> Option<u64> {
@@ -231,24 +237,27 @@ impl Family for Pretrained {
 
     fn memory(&self, data: &DataSpec) -> Memory {
         let network = &self.resolved.network;
-        let sizes = [network.layers, network.width, network.hidden, self.rows_at_once()];
+        let sizes = [network.layers, network.width, network.hidden, self.microbatch_size()];
         Memory {
             microbatch: Some(microbatch_bytes(sizes, 1.0, data)),
-            frozen: network.numbers().saturating_mul(4),
+            frozen: network.parameter_count().saturating_mul(4),
             // The cached output of the blocks before the first adapter.
-            kept_per_record: match (self.lora.blocks(network.layers).start, &data.text) {
+            cached_per_record: match (self.lora.blocks(network.layers).start, &data.text) {
                 (1.., Some(text)) => 4 * u64::from(text.context) * u64::from(network.width),
                 _ => 0,
             },
         }
     }
 
-    fn in_words(&self, _: usize) -> String {
+    fn describe(&self, _: usize) -> String {
         format!(
             "adapters of rank {} on the pretrained language model {}, which this agency holds; the base model is \
              neither changed nor transmitted. It can repeat texts that it was trained on",
             self.lora.rank,
-            shown(&self.base, self.resolved.weights().next().map_or("", |file| &file.sha256))
+            describe_base(
+                &self.base,
+                self.resolved.weights().next().map_or("", |file| &file.sha256)
+            )
         )
     }
 

@@ -95,7 +95,7 @@ impl DecoderNetwork {
     ///
     /// # Errors
     /// If a setting is unsupported or missing.
-    pub fn describe(config: &Value) -> Result<Self, String> {
+    pub fn from_config(config: &Value) -> Result<Self, String> {
         let config = Config(config);
         let kind = config.0.get("model_type").and_then(Value::as_str).unwrap_or_default();
         let network = match kind {
@@ -113,7 +113,7 @@ impl DecoderNetwork {
     /// Checks that the dimensions are in range and consistent.
     pub(super) fn check(&self) -> Result<(), String> {
         let Self { width, heads, key_value_heads, head_width, .. } = *self;
-        for (name, value, most) in [
+        for (name, value, max) in [
             ("layers", self.layers, 256),
             ("width", width, 16_384),
             ("heads", heads, 256),
@@ -123,8 +123,8 @@ impl DecoderNetwork {
             ("vocabulary", self.vocabulary, crate::spec::MAX_VOCABULARY),
             ("positions", self.positions, 1 << 24),
         ] {
-            if !(1..=most).contains(&value) {
-                return Err(format!("{name} is {value}: between 1 and {most}"));
+            if !(1..=max).contains(&value) {
+                return Err(format!("{name} is {value}: between 1 and {max}"));
             }
         }
         if !heads.is_multiple_of(key_value_heads) {
@@ -155,7 +155,7 @@ impl DecoderNetwork {
     }
 
     /// Returns the approximate number of parameters.
-    pub fn numbers(&self) -> u64 {
+    pub fn parameter_count(&self) -> u64 {
         let Self { layers, width, heads, key_value_heads, head_width, hidden, .. } = *self;
         let [layers, width, heads, shared, own, hidden, vocabulary, positions] = [
             layers,
@@ -187,31 +187,31 @@ impl DecoderNetwork {
 struct Config<'a>(&'a Value);
 
 impl Config<'_> {
-    fn there(&self, field: &str) -> Option<&Value> {
+    fn value(&self, field: &str) -> Option<&Value> {
         self.0.get(field).filter(|value| !value.is_null())
     }
 
     fn size(&self, field: &str) -> Result<u32, String> {
-        let value = self.there(field).ok_or_else(|| format!("{field} is missing"))?;
+        let value = self.value(field).ok_or_else(|| format!("{field} is missing"))?;
         let size = value.as_u64().and_then(|size| u32::try_from(size).ok());
         size.ok_or_else(|| format!("{field} is {value}, which is not a valid size"))
     }
 
-    fn size_or(&self, field: &str, usual: u32) -> Result<u32, String> {
-        if self.there(field).is_some() { self.size(field) } else { Ok(usual) }
+    fn size_or(&self, field: &str, default: u32) -> Result<u32, String> {
+        if self.value(field).is_some() { self.size(field) } else { Ok(default) }
     }
 
-    fn number(&self, field: &str, usual: f64) -> f64 {
-        self.there(field).and_then(Value::as_f64).unwrap_or(usual)
+    fn number(&self, field: &str, default: f64) -> f64 {
+        self.value(field).and_then(Value::as_f64).unwrap_or(default)
     }
 
-    fn flag(&self, field: &str, usual: bool) -> bool {
-        self.there(field).and_then(Value::as_bool).unwrap_or(usual)
+    fn flag(&self, field: &str, default: bool) -> bool {
+        self.value(field).and_then(Value::as_bool).unwrap_or(default)
     }
 
     /// Rejects any value of `field` that is not in `known`. The first one is the default.
-    fn only(&self, field: &str, known: &[&str]) -> Result<(), String> {
-        match self.there(field).map(|value| value.as_str().unwrap_or_default()) {
+    fn require_one_of(&self, field: &str, known: &[&str]) -> Result<(), String> {
+        match self.value(field).map(|value| value.as_str().unwrap_or_default()) {
             Some(found) if !known.contains(&found) => {
                 Err(format!("{field} is {found:?}; supported: {}", known.join(", ")))
             }
@@ -221,14 +221,14 @@ impl Config<'_> {
 }
 
 fn gpt2(config: &Config<'_>) -> Result<DecoderNetwork, String> {
-    config.only("activation_function", &["gelu_new", "gelu_pytorch_tanh"])?;
-    for (field, usual) in [
+    config.require_one_of("activation_function", &["gelu_new", "gelu_pytorch_tanh"])?;
+    for (field, default) in [
         ("scale_attn_weights", true),
         ("scale_attn_by_inverse_layer_idx", false),
         ("add_cross_attention", false),
     ] {
-        if config.flag(field, usual) != usual {
-            return Err(format!("{field} is {}, which is not supported", !usual));
+        if config.flag(field, default) != default {
+            return Err(format!("{field} is {}, which is not supported", !default));
         }
     }
     let (width, heads) = (config.size("n_embd")?, config.size("n_head")?);
@@ -252,14 +252,14 @@ fn gpt2(config: &Config<'_>) -> Result<DecoderNetwork, String> {
 }
 
 fn llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String> {
-    config.only("hidden_act", &["silu"])?;
+    config.require_one_of("hidden_act", &["silu"])?;
     let (width, heads) = (config.size("hidden_size")?, config.size("num_attention_heads")?);
     let positions = config.size("max_position_embeddings")?;
     // Qwen's files name a window that they do not use.
     let slides = !kind.starts_with("qwen") || config.flag("use_sliding_window", false);
     let window = if slides { config.size_or("sliding_window", positions)? } else { positions };
     // Newer files keep all rotary position settings in a separate section.
-    let section = config.there("rope_parameters").or_else(|| config.there("rope_scaling"));
+    let section = config.value("rope_parameters").or_else(|| config.value("rope_scaling"));
     let base = section.and_then(|section| section.get("rope_theta")).and_then(Value::as_f64);
     let bias = config.flag("attention_bias", false);
     Ok(DecoderNetwork {
@@ -286,10 +286,10 @@ fn llama(config: &Config<'_>, kind: &str) -> Result<DecoderNetwork, String> {
 fn scaling(section: &Value) -> Result<Option<RotaryScaling>, String> {
     let section = Config(section);
     let number = |field: &str| {
-        let value = section.there(field).and_then(Value::as_f64);
+        let value = section.value(field).and_then(Value::as_f64);
         value.ok_or_else(|| format!("{field} of the rotary positions is missing"))
     };
-    let kind = section.there("rope_type").or_else(|| section.there("type"));
+    let kind = section.value("rope_type").or_else(|| section.value("type"));
     Ok(match kind.and_then(Value::as_str).unwrap_or("default") {
         "default" => None,
         "linear" => Some(RotaryScaling::Linear { factor: number("factor")? }),
@@ -316,22 +316,22 @@ mod tests {
     fn files_of_every_age_are_read_and_what_is_not_known_is_named() {
         let gpt2 = json!({"model_type": "gpt2", "n_embd": 768, "n_head": 12, "n_layer": 6, "n_positions": 1024,
             "vocab_size": 50257, "layer_norm_epsilon": 1e-5, "activation_function": "gelu_new", "n_inner": null});
-        let found = DecoderNetwork::describe(&gpt2).unwrap();
+        let found = DecoderNetwork::from_config(&gpt2).unwrap();
         assert_eq!((found.heads, found.head_width, found.hidden, found.tied), (12, 64, 3072, true));
         // 82 million, as its card says.
-        assert_eq!(found.numbers() / 1_000_000, 81);
+        assert_eq!(found.parameter_count() / 1_000_000, 81);
         let llama = json!({"model_type": "llama", "hidden_size": 576, "num_attention_heads": 9, "num_key_value_heads": 3,
             "num_hidden_layers": 30, "intermediate_size": 1536, "vocab_size": 49152, "max_position_embeddings": 8192,
             "rms_norm_eps": 1e-5, "rope_theta": 100000, "tie_word_embeddings": true, "hidden_act": "silu"});
-        let found = DecoderNetwork::describe(&llama).unwrap();
+        let found = DecoderNetwork::from_config(&llama).unwrap();
         assert_eq!(
-            (found.head_width, found.rotary_base, found.numbers() / 1_000_000),
+            (found.head_width, found.rotary_base, found.parameter_count() / 1_000_000),
             (64, Some(1e5), 134)
         );
         let with = |field: &str, value: Value| {
             let mut other = llama.clone();
             other[field] = value;
-            DecoderNetwork::describe(&other)
+            DecoderNetwork::from_config(&other)
         };
         let newer =
             with("rope_parameters", json!({"rope_theta": 5e5, "rope_type": "default"})).unwrap();

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::family::pretrained::AdaptedMap;
-use crate::family::{LoraSpec, LoraTarget, bounded};
+use crate::family::{LoraSpec, LoraTarget, check_bounded};
 use crate::serde_defaults::is_default;
 use crate::spec::{MAX_VOCABULARY, SpecError, require};
 
@@ -125,7 +125,7 @@ impl Architecture {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let problem = format!("{:?} is not a model type", self.model_type);
         require(is_plain(&self.model_type), FIELD, problem)?;
-        for (name, value, most) in [
+        for (name, value, max) in [
             ("layers", self.layers, 1024),
             ("width", self.width, 1 << 16),
             ("hidden", self.hidden, MAX_SIDE),
@@ -133,7 +133,7 @@ impl Architecture {
             ("vocabulary", self.vocabulary.max(1), MAX_VOCABULARY),
             ("positions", self.positions, 1 << 24),
         ] {
-            bounded(&format!("{FIELD}.{name}"), value, most)?;
+            check_bounded(&format!("{FIELD}.{name}"), value, max)?;
         }
         let is_sized = self.parameters < 1 << 42 && self.linear_parameters <= self.parameters;
         require(is_sized, FIELD, "the numbers of parameters are impossible")?;
@@ -141,8 +141,8 @@ impl Architecture {
         require(count <= MAX_MAPS, FIELD, format!("{count} linear maps, at most {MAX_MAPS}"))?;
         let mut names = BTreeSet::new();
         for group in &self.maps {
-            bounded(&format!("{FIELD}.maps.inputs"), group.inputs, MAX_SIDE)?;
-            bounded(&format!("{FIELD}.maps.outputs"), group.outputs, MAX_SIDE)?;
+            check_bounded(&format!("{FIELD}.maps.inputs"), group.inputs, MAX_SIDE)?;
+            check_bounded(&format!("{FIELD}.maps.outputs"), group.outputs, MAX_SIDE)?;
             for block in &group.blocks {
                 let name = group.name_in(*block);
                 let problem = format!("{name:?} is not the name of a map, or is listed twice");

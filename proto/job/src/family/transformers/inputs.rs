@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Task, Transformers};
-use crate::family::{bounded, check_no_text};
+use crate::family::{check_bounded, check_no_text};
 use crate::spec::{DataSpec, FeatureSpec, SpecError, TextSpec, TokenizerSpec, require};
 
 /// Largest side of an image that a base may expect, in pixels.
@@ -94,8 +94,8 @@ fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> 
     let field = "model.resolved.pixels";
     let pixels =
         model.resolved.pixels.as_ref().ok_or_else(|| SpecError::new(field, "is missing"))?;
-    bounded(field, pixels.height, MAX_IMAGE_SIDE)?;
-    bounded(field, pixels.width, MAX_IMAGE_SIDE)?;
+    check_bounded(field, pixels.height, MAX_IMAGE_SIDE)?;
+    check_bounded(field, pixels.width, MAX_IMAGE_SIDE)?;
     let channels = pixels.mean.len();
     let is_usable = (1..=64).contains(&channels)
         && pixels.std.len() == channels

@@ -11,7 +11,7 @@ mod tests;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::pretrained::{AdaptedMap, PREFIX, PublicFile, check_files, shown};
+use super::pretrained::{AdaptedMap, PREFIX, PublicFile, check_files, describe_base};
 use super::transformer::microbatch_bytes;
 use super::{AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, TrainedBy};
 use crate::calibration::OutputLayer;
@@ -95,9 +95,9 @@ impl Family for Transformers {
         {
             let trains = self.trains_head_alone() || !self.adapted_maps().is_empty();
             let problem = "no linear map of this base matches its `targets` and `layers`, which leaves nothing to train";
-            found.unless(trains, "model.lora", problem);
+            found.require(trains, "model.lora", problem);
         }
-        found.end()
+        found.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -120,7 +120,7 @@ impl Family for Transformers {
             layout.push_adapter(&format!("{PREFIX}.{}", map.name), map.inputs, map.outputs, rank);
         }
         if self.task().has_head() {
-            let (width, zero) = (self.resolved.architecture.width as usize, Initial::All(0.0));
+            let (width, zero) = (self.resolved.architecture.width as usize, Initial::Constant(0.0));
             layout.push(format!("{PREFIX}.classifier.weight"), vec![outputs, width], width, zero);
             layout.push(format!("{PREFIX}.classifier.bias"), vec![outputs], width, zero);
         }
@@ -143,11 +143,15 @@ impl Family for Transformers {
         Memory {
             microbatch: Some(microbatch_bytes([layers, width, hidden, 1], share_with_logits, data)),
             frozen: parameters.saturating_mul(4),
-            kept_per_record: if self.trains_head_alone() { 4 * u64::from(width) + 200 } else { 0 },
+            cached_per_record: if self.trains_head_alone() {
+                4 * u64::from(width) + 200
+            } else {
+                0
+            },
         }
     }
 
-    fn in_words(&self, outputs: usize) -> String {
+    fn describe(&self, outputs: usize) -> String {
         let adapters = format!("adapters of rank {}", self.lora.rank);
         let head = format!("a head with {outputs} outputs");
         let (trained, risk) = if self.trains_head_alone() {
@@ -162,7 +166,7 @@ impl Family for Transformers {
             "{trained} on the pretrained {} model {}, which this agency holds and runs with the transformers \
              trainer; the base model is neither changed nor transmitted{risk}",
             self.resolved.architecture.model_type,
-            shown(&self.base, weights.map_or("", |file| &file.sha256))
+            describe_base(&self.base, weights.map_or("", |file| &file.sha256))
         )
     }
 

@@ -12,7 +12,8 @@ fn changed(from: &str, to: &str) -> Result<JobSpec, String> {
 }
 
 fn tensor_names(job: &JobSpec) -> Vec<String> {
-    let layout = ParameterLayout::of(&job.model, job.data.input_width(), job.data.output_width());
+    let layout =
+        ParameterLayout::from_model(&job.model, job.data.input_width(), job.data.output_width());
     assert_eq!(job.model.parameters(0, job.data.output_width()), Some(layout.total() as u64));
     layout.tensors().iter().map(|tensor| tensor.name.clone()).collect()
 }
@@ -26,7 +27,7 @@ fn a_base_of_eight_billion_has_the_adapters_that_peft_counts() {
     assert_eq!(names[3], "base_model.model.model.layers.1.self_attn.q_proj.lora_B.weight");
     assert_eq!(Version::known_for(&job, &[1000; 3], false, 12), Version::THIRTEEN);
     let ModelSpec::Transformers(model) = &job.model else { panic!() };
-    assert!(model.in_words(0).contains("pretrained llama model"));
+    assert!(model.describe(0).contains("pretrained llama model"));
 }
 
 #[test]

@@ -5,15 +5,15 @@
 //! public tables that ranks records as well as one hazard per interval, which would spread the noise over many outputs.
 //! Only `+ - * /` on f64 are used, in a fixed order.
 
-use super::learn::{LEAST_SHARE, PRIOR};
+use super::learn::{MIN_SHARE, PRIOR};
 
 /// The cumulative hazard per interval before any data is seen.
-pub(super) const UNKNOWN: f32 = 0.1;
+pub(super) const INITIAL_HAZARD: f32 = 0.1;
 
 /// Estimates each interval's cumulative hazard and returns the fraction of records with an event. `sums` holds the
 /// number of records last observed at each end point, starting at time 0, followed by the events per interval. `noise`
 /// is the standard deviation of each value.
-pub(super) fn learn(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
+pub(super) fn estimate(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
     let (seen, events) = sums.split_at(baseline.len() + 1);
     // A record last observed at or after an end point was at risk throughout the preceding interval.
     let mut followed: Vec<f64> = seen.iter().skip(1).rev().fold(Vec::new(), |mut sums, seen| {
@@ -22,14 +22,15 @@ pub(super) fn learn(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
     });
     followed.reverse();
     let [records, all, time] = [seen, events, &followed[..]].map(|sums| sums.iter().sum::<f64>());
-    let least = LEAST_SHARE * records.max(1.0);
-    let rate = all.max(least) / time.max(records.max(1.0));
+    let min_events = MIN_SHARE * records.max(1.0);
+    let rate = all.max(min_events) / time.max(records.max(1.0));
     // Shrink towards the overall rate if records are few or the noise is large.
-    let usual = PRIOR.0 + PRIOR.1 * noise;
+    let prior_weight = PRIOR.0 + PRIOR.1 * noise;
     for (expected, (events, followed)) in baseline.iter_mut().zip(events.iter().zip(&followed)) {
-        *expected = ((events.max(0.0) + rate * usual) / (followed.max(0.0) + usual)) as f32;
+        *expected =
+            ((events.max(0.0) + rate * prior_weight) / (followed.max(0.0) + prior_weight)) as f32;
     }
-    (all.max(least) / records.max(1.0)).min(1.0) as f32
+    (all.max(min_events) / records.max(1.0)).min(1.0) as f32
 }
 
 #[cfg(test)]
@@ -42,7 +43,7 @@ mod tests {
         // Of 100,000 records 10,000 had the event at the end of the first interval, and 20,000 in the middle of the second.
         let seen = [0.0, 10_000.0 + 10_000.0, 80_000.0];
         let events = [10_000.0, 20_000.0];
-        let share = learn(&[&seen[..], &events].concat(), 0.0, &mut baseline);
+        let share = estimate(&[&seen[..], &events].concat(), 0.0, &mut baseline);
         assert!((share - 0.3).abs() < 1e-6);
         for (found, wanted) in baseline.iter().zip([0.1, 0.25]) {
             assert!((found - wanted).abs() < 1e-4, "{baseline:?}");
@@ -53,7 +54,7 @@ mod tests {
     fn whatever_noise_does_a_baseline_is_positive() {
         for sums in [[-5.0; 5], [0.0; 5], [1e9, -1e9, 3.0, -4.0, 1e12]] {
             let mut baseline = [f32::NAN; 2];
-            let share = learn(&sums, 100.0, &mut baseline);
+            let share = estimate(&sums, 100.0, &mut baseline);
             assert!(share > 0.0 && share <= 1.0);
             assert!(baseline.iter().all(|h| h.is_finite() && *h > 0.0), "{baseline:?}");
         }

@@ -3,20 +3,22 @@
 use std::sync::OnceLock;
 
 /// Number of equal-width bins between a numeric column's bounds.
-const EVEN: usize = 128;
+const UNIFORM_BINS: usize = 128;
 
 /// How often the first and last bins are halved, because amounts and counts cluster near a bound. Each halving adds two
 /// bins.
-const HALVED: (usize, usize) = (10, 4);
+const EDGE_HALVINGS: (usize, usize) = (10, 4);
 
 /// Returns the increasing bin edges of a numeric column whose bounds are scaled to -1 and 1.
 #[must_use]
 pub fn edges() -> &'static [f64] {
     static EDGES: OnceLock<Vec<f64>> = OnceLock::new();
     EDGES.get_or_init(|| {
-        let width = 2.0 / EVEN as f64;
-        let mut edges: Vec<f64> = (1..EVEN).map(|bin| -1.0 + width * bin as f64).collect();
-        for (halvings, bound, inwards) in [(HALVED.0, -1.0, 1.0), (HALVED.1, 1.0, -1.0)] {
+        let width = 2.0 / UNIFORM_BINS as f64;
+        let mut edges: Vec<f64> = (1..UNIFORM_BINS).map(|bin| -1.0 + width * bin as f64).collect();
+        for (halvings, bound, inwards) in
+            [(EDGE_HALVINGS.0, -1.0, 1.0), (EDGE_HALVINGS.1, 1.0, -1.0)]
+        {
             let mut part = width;
             for _ in 0..halvings {
                 part /= 2.0;

@@ -33,8 +33,9 @@ impl CentredContrasts {
     #[must_use]
     pub fn new(forest: &Forest<'_>) -> Self {
         let shape = forest.shape();
-        let (contrasts, leaves) = (Contrast::of(shape.depth()), shape.leaves());
-        let splits: Vec<_> = (0..shape.drawn()).map(|tree| forest.candidate(tree)).collect();
+        let (contrasts, leaves) = (Contrast::for_depth(shape.depth()), shape.leaves());
+        let splits: Vec<_> =
+            (0..shape.candidate_count()).map(|tree| forest.candidate(tree)).collect();
         let mut features = Vec::with_capacity(splits.len() * leaves * contrasts.len());
         let mut expected_square = 0.0;
         let weight = |c: &Contrast| if c.level().is_some() { 1.0 } else { forest.pair_weight() };

@@ -6,13 +6,13 @@
 
 use super::centred::CentredContrasts;
 use super::contrasts::Contrast;
-use super::draw::{chances_by_evidence, excess_per_look};
-use super::forest::{FOUND, Forest, MOMENTUM, SPLIT};
-use super::grow::{Growth, Step};
+use super::draw::{mean_excess, probabilities_from_evidence};
+use super::forest::{FEATURE_STATS_LEN, Forest, MOMENTUM, SPLIT_LEN};
+use super::grow::{ForestGrower, Step};
 use super::learn::Outcomes;
 
 /// Minimum mean number of splits per column before the evidence affects how often a column is drawn.
-const MIN_LOOKS: f32 = 2.0;
+const MIN_EVALUATIONS: f32 = 2.0;
 
 /// Signal-to-noise ratio below which a single output learns little from pairs of columns.
 const WEAK_SIGNAL: f64 = 300.0;
@@ -31,7 +31,7 @@ struct Tuning {
     gradient_scale: f32,
 }
 
-impl Growth {
+impl ForestGrower {
     fn tuning(&self) -> Tuning {
         let (max_noise, full_signal, max_step, gradient_scale) = match self.outcomes {
             Outcomes::Classes(..=2) => (0.6, 200.0, 12.0, 1.0),
@@ -65,7 +65,7 @@ impl Growth {
         let outputs = self.shape.outputs();
         let Some(forest) = Forest::new(&self.trees, outputs, parameters) else { return Vec::new() };
         let (contrasts, tuning) = (CentredContrasts::new(&forest), self.tuning());
-        let curvature = (step.records * f64::from(parameters[self.shape.spread()])).max(1.0);
+        let curvature = (step.records * f64::from(parameters[self.shape.curvature()])).max(1.0);
         let information = if outputs > 1 { step.records } else { curvature };
         // The noise of all rounds together, and the information in the records in units of the noise of their mean.
         let rounds = f64::from(self.rounds.max(1));
@@ -79,23 +79,23 @@ impl Growth {
             let values = contrasts.leaf_values(tree, sums, outputs).into_iter();
             (tree, values.map(|value| (-rate * value) as f32).collect())
         };
-        let trees = (0..self.shape.drawn()).map(tree).collect();
-        self.note(parameters, sums, step.noise);
-        self.note_trends(parameters, sums, step.noise);
+        let trees = (0..self.shape.candidate_count()).map(tree).collect();
+        self.record_gains(parameters, sums, step.noise);
+        self.record_trends(parameters, sums, step.noise);
         self.write_tuning(parameters, signal);
         trees
     }
 
     /// Adds up, for each column, the sums of its threshold splits in standard deviations of the noise. A monotone effect
     /// gives them one sign, so it shows in their total much sooner than in their squares.
-    fn note_trends(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
+    fn record_trends(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
-        let contrasts = Contrast::of(depth);
-        let trees = sums.chunks_exact(contrasts.len() * outputs).take(self.shape.drawn());
+        let contrasts = Contrast::for_depth(depth);
+        let trees = sums.chunks_exact(contrasts.len() * outputs).take(self.shape.candidate_count());
         for (number, tree) in trees.enumerate().filter(|_| noise > 0.0) {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
                 let Some(level) = contrast.level() else { continue };
-                let split = self.shape.candidate(number).start + SPLIT * (depth - 1 - level);
+                let split = self.shape.candidate(number).start + SPLIT_LEN * (depth - 1 - level);
                 // A negative cut stands for a random subset of a category's values, whose sign means nothing.
                 if parameters[split + 1] >= 0.0 {
                     let at = self.shape.trends().start + (outputs + 1) * parameters[split] as usize;
@@ -108,19 +108,20 @@ impl Growth {
     }
 
     /// The probability with which each column is drawn for a split.
-    pub(super) fn centred_chances(&self, parameters: &[f32]) -> Vec<f64> {
+    pub(super) fn centred_column_probabilities(&self, parameters: &[f32]) -> Vec<f64> {
         let outputs = self.shape.outputs();
-        let found = parameters[self.shape.found()].chunks_exact(FOUND);
+        let statistics = parameters[self.shape.feature_stats()].chunks_exact(FEATURE_STATS_LEN);
         let trends = parameters[self.shape.trends()].chunks_exact(outputs + 1);
         // Both estimate the squared signal of one split, less a margin for the noise.
-        let evidence = |(found, trend): (&[f32], &[f32])| {
-            let looks = f64::from(trend[0]).max(1.0);
+        let evidence = |(statistics, trend): (&[f32], &[f32])| {
+            let evaluations = f64::from(trend[0]).max(1.0);
             let square = trend[1..].iter().map(|t| f64::from(*t) * f64::from(*t)).sum::<f64>();
-            let excess = square / (looks * outputs as f64) - 1.0 - (2.0 / outputs as f64).sqrt();
-            excess_per_look(found, outputs).max(excess / looks)
+            let excess =
+                square / (evaluations * outputs as f64) - 1.0 - (2.0 / outputs as f64).sqrt();
+            mean_excess(statistics, outputs).max(excess / evaluations)
         };
-        let looks: f32 = found.clone().map(|column| column[0]).sum();
-        let is_known = looks >= MIN_LOOKS * self.trees.columns.len() as f32;
-        chances_by_evidence(found.zip(trends).map(evidence), is_known)
+        let evaluations: f32 = statistics.clone().map(|column| column[0]).sum();
+        let is_known = evaluations >= MIN_EVALUATIONS * self.trees.columns.len() as f32;
+        probabilities_from_evidence(statistics.zip(trends).map(evidence), is_known)
     }
 }

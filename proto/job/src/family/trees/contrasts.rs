@@ -8,7 +8,7 @@
 use super::MAX_DEPTH;
 
 /// Weight of two-level contrasts, which carry less signal than single-level ones.
-const OF_PAIRS: f64 = std::f64::consts::FRAC_1_SQRT_2;
+const PAIR_WEIGHT: f64 = std::f64::consts::FRAC_1_SQRT_2;
 
 /// A contrast that is summed.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -22,12 +22,12 @@ pub struct Contrast {
 impl Contrast {
     /// Returns the summed contrasts for a tree of the given depth.
     #[must_use]
-    pub fn of(depth: usize) -> Vec<Self> {
+    pub fn for_depth(depth: usize) -> Vec<Self> {
         // The job may not have been validated yet.
         let depth = depth.min(MAX_DEPTH as usize);
         let contrast = |levels: usize| match levels.count_ones() {
             1 => Some(Self { levels, weight: 1.0 }),
-            2 => Some(Self { levels, weight: OF_PAIRS }),
+            2 => Some(Self { levels, weight: PAIR_WEIGHT }),
             _ => None,
         };
         (1..1usize << depth).filter_map(contrast).collect()
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn they_are_orthogonal_and_leave_out_the_mean() {
-        let all = Contrast::of(4);
+        let all = Contrast::for_depth(4);
         assert_eq!(all.len(), 10);
         for (i, a) in all.iter().enumerate() {
             assert_eq!((0..16).map(|leaf| a.sign(leaf)).sum::<f64>(), 0.0);

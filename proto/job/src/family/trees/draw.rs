@@ -3,25 +3,25 @@
 //! Only integers and `+ - * / sqrt` in a fixed order are used, so all parties draw the same splits.
 
 use super::Trees;
-use super::forest::{CUTS, FOUND};
+use super::forest::{CUTS, FEATURE_STATS_LEN};
 
 /// Mean evaluations per column before the statistics influence sampling.
-const LOOKS: f32 = 5.0;
+const MIN_EVALUATIONS: f32 = 5.0;
 
 /// Fraction of splits allocated by evidence; the rest are uniform over columns.
-const BY_FINDS: f64 = 0.6;
+const EVIDENCE_SHARE: f64 = 0.6;
 
 /// Numbers below this are exact in f32.
-const EXACT: u32 = 1 << 24;
+const MAX_EXACT_INTEGER: u32 = 1 << 24;
 
 /// A deterministic random number generator, keyed by a seed and a tree count.
-pub(super) struct Draws {
+pub(super) struct SplitRng {
     key: [[u8; 8]; 2],
     block: [u8; 32],
     taken: usize,
 }
 
-impl Draws {
+impl SplitRng {
     /// Creates the generator for the trees after the first `grown`.
     pub(super) fn new(seed: u64, grown: usize) -> Self {
         let key = [seed.to_le_bytes(), (grown as u64).to_le_bytes()];
@@ -60,8 +60,8 @@ impl Draws {
         });
         let column = chosen.unwrap_or_else(|| self.below(columns.len()));
         let (kind, at) = (self.below(10), self.below(CUTS));
-        let ordered = kind < trees.way().ordered();
-        let coin = -((self.word() % (EXACT - 1) + 1) as f32);
+        let ordered = kind < trees.sum_kind().ranked_splits_in_ten();
+        let coin = -((self.word() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
         let is_number = columns.get(column).is_none_or(|values| *values == 0);
         let cut = if is_number || ordered { cuts[column * CUTS + at] } else { coin };
         [column as f32, cut, (self.word() % 2) as f32]
@@ -70,25 +70,38 @@ impl Draws {
 
 /// Returns each column's sampling probability. The input holds, per column, the times evaluated and the total squared
 /// signal in noise variances, less the 1 per evaluation expected from noise.
-pub(super) fn chances(found: &[f32]) -> Vec<f64> {
-    let (columns, looks) = (found.chunks_exact(FOUND), found.iter().step_by(FOUND).sum::<f32>());
-    let is_known = looks >= LOOKS * columns.len() as f32;
-    chances_by_evidence(columns.map(|column| excess_per_look(column, 1)), is_known)
+pub(super) fn column_probabilities(statistics: &[f32]) -> Vec<f64> {
+    let (columns, evaluations) = (
+        statistics.chunks_exact(FEATURE_STATS_LEN),
+        statistics.iter().step_by(FEATURE_STATS_LEN).sum::<f32>(),
+    );
+    let is_known = evaluations >= MIN_EVALUATIONS * columns.len() as f32;
+    probabilities_from_evidence(columns.map(|column| mean_excess(column, 1)), is_known)
 }
 
 /// Returns a column's mean excess signal per evaluation, less two standard errors under pure noise. Each evaluation
 /// averages `squares` squared values.
-pub(super) fn excess_per_look(column: &[f32], squares: usize) -> f64 {
-    let (looks, sum) = (f64::from(column[0]), f64::from(column[1]));
-    if looks > 0.0 { sum / looks - 2.0 * (2.0 / (looks * squares as f64)).sqrt() } else { 0.0 }
+pub(super) fn mean_excess(column: &[f32], squares: usize) -> f64 {
+    let (evaluations, sum) = (f64::from(column[0]), f64::from(column[1]));
+    if evaluations > 0.0 {
+        sum / evaluations - 2.0 * (2.0 / (evaluations * squares as f64)).sqrt()
+    } else {
+        0.0
+    }
 }
 
 /// Returns probabilities that grow with the square root of each column's evidence, or uniform ones unless `is_known`.
-pub(super) fn chances_by_evidence(evidence: impl Iterator<Item = f64>, is_known: bool) -> Vec<f64> {
+pub(super) fn probabilities_from_evidence(
+    evidence: impl Iterator<Item = f64>,
+    is_known: bool,
+) -> Vec<f64> {
     let roots: Vec<f64> = evidence.map(|excess| excess.max(0.0).sqrt()).collect();
     let (all, even) = (roots.iter().sum::<f64>(), 1.0 / roots.len().max(1) as f64);
     if all > 0.0 && is_known {
-        roots.iter().map(|root| BY_FINDS * root / all + (1.0 - BY_FINDS) * even).collect()
+        roots
+            .iter()
+            .map(|root| EVIDENCE_SHARE * root / all + (1.0 - EVIDENCE_SHARE) * even)
+            .collect()
     } else {
         vec![even; roots.len()]
     }
@@ -96,7 +109,7 @@ pub(super) fn chances_by_evidence(evidence: impl Iterator<Item = f64>, is_known:
 
 /// Derives a random subset of a category's values from `number`. Each goes right with probability one half, but never
 /// all or none.
-pub(super) fn by_chance(number: f32, values: u32) -> Vec<bool> {
+pub(super) fn random_subset(number: f32, values: u32) -> Vec<bool> {
     let number = number as u32;
     let mut sides = Vec::with_capacity(values as usize);
     for block in 0..values.div_ceil(256) {
@@ -118,11 +131,11 @@ mod tests {
 
     #[test]
     fn columns_that_told_something_come_more_often_and_none_dies() {
-        assert_eq!(chances(&[1.0, 50.0, 1.0, 0.0]), [0.5, 0.5], "too early to say");
-        let chances = chances(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
+        assert_eq!(column_probabilities(&[1.0, 50.0, 1.0, 0.0]), [0.5, 0.5], "too early to say");
+        let chances = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
         assert!((chances.iter().sum::<f64>() - 1.0).abs() < 1e-12);
         assert!(chances[0] > 0.7 && (chances[1] - 0.4 / 3.0).abs() < 1e-12, "{chances:?}");
-        let mut draws = Draws::new(1, 0);
+        let mut draws = SplitRng::new(1, 0);
         let cuts = vec![4.0; 3 * CUTS];
         let trees = Trees { columns: vec![0; 3], ..Trees::default() };
         let drawn = (0..1000).map(|_| draws.split(&chances, &trees, &cuts)[0]);
@@ -134,7 +147,7 @@ mod tests {
     fn a_coin_parts_every_category() {
         for values in [1, 2, 3, 300] {
             for number in 1..50u8 {
-                let sides = by_chance(number.into(), values);
+                let sides = random_subset(number.into(), values);
                 assert_eq!(sides.len(), values as usize);
                 assert!(values == 1 || (sides.contains(&true) && sides.contains(&false)));
             }

@@ -23,27 +23,27 @@ use std::ops::Range;
 
 use super::Trees;
 use super::bins::{bins, edges};
-use super::draw::by_chance;
-use super::way::Method;
+use super::draw::random_subset;
+use super::method::Method;
 
 /// Number of quantile cuts per column.
 pub const CUTS: usize = 127;
 
 /// Values per stored split: the column, the cut and the side of missing values. The cut is a bin edge, the first rank
 /// that goes right or, if negative, the seed of a random subset.
-pub(super) const SPLIT: usize = 3;
+pub(super) const SPLIT_LEN: usize = 3;
 
 /// In place of the side of missing cells, in greedy trees: only the value whose rank is the cut goes right.
 pub(super) const ONE_VALUE: f32 = 2.0;
 
 /// Values per query of greedy trees: the column, and the offset of its quantiles.
-pub(super) const QUERY: usize = 2;
+pub(super) const QUERY_LEN: usize = 2;
 
 /// Length of the `tuning` tensor.
-const TUNING: usize = 2;
+const TUNING_LEN: usize = 2;
 
 /// Per-feature statistics: times evaluated, and total gain.
-pub(super) const FOUND: usize = 2;
+pub(super) const FEATURE_STATS_LEN: usize = 2;
 
 /// Momentum of noisy steps.
 pub(super) const MOMENTUM: f32 = 0.8;
@@ -54,8 +54,8 @@ pub struct Shape {
     columns: usize,
     values: usize,
     depth: usize,
-    each: usize,
-    drawn: usize,
+    trees_per_round: usize,
+    candidate_count: usize,
     trees: usize,
     outputs: usize,
     intervals: usize,
@@ -86,7 +86,7 @@ pub struct Forest<'a> {
 impl Shape {
     /// Computes the dimensions for the given number of outputs.
     #[must_use]
-    pub fn of(trees: &Trees, outputs: usize) -> Self {
+    pub fn new(trees: &Trees, outputs: usize) -> Self {
         let is_greedy = trees.method == Method::Greedy;
         Self {
             method: trees.method,
@@ -95,8 +95,12 @@ impl Shape {
             columns: trees.columns.len(),
             values: trees.columns.iter().map(|values| *values as usize).sum(),
             depth: trees.depth as usize,
-            each: trees.trees_per_round as usize,
-            drawn: if is_greedy { trees.depth as usize + 1 } else { trees.candidates as usize },
+            trees_per_round: trees.trees_per_round as usize,
+            candidate_count: if is_greedy {
+                trees.depth as usize + 1
+            } else {
+                trees.candidates as usize
+            },
             trees: trees.trees as usize,
             outputs: outputs.max(1),
             intervals: trees.intervals.len(),
@@ -123,14 +127,14 @@ impl Shape {
 
     /// Returns the number of trees that a round adds.
     #[must_use]
-    pub fn each(&self) -> usize {
-        self.each
+    pub fn trees_per_round(&self) -> usize {
+        self.trees_per_round
     }
 
     /// Returns the number of candidate trees in a round's sum.
     #[must_use]
-    pub fn drawn(&self) -> usize {
-        self.drawn
+    pub fn candidate_count(&self) -> usize {
+        self.candidate_count
     }
 
     /// Names and shapes of the parts, in order.
@@ -139,7 +143,7 @@ impl Shape {
             ("grown", vec![1]),
             ("start", vec![self.outputs]),
             ("spread", vec![1]),
-            ("found", vec![self.columns, FOUND]),
+            ("found", vec![self.columns, FEATURE_STATS_LEN]),
             ("baseline", vec![self.intervals]),
             ("cuts", vec![self.columns, CUTS]),
             ("ranks", vec![self.values]),
@@ -149,14 +153,14 @@ impl Shape {
             Method::Centred => tensors.extend([
                 ("marginals", vec![self.bins]),
                 ("trends", vec![self.columns, self.outputs + 1]),
-                ("tuning", vec![TUNING]),
+                ("tuning", vec![TUNING_LEN]),
             ]),
             Method::Greedy => tensors.extend([
                 ("marginals", vec![self.bins]),
-                ("queries", vec![self.depth, self.queried, QUERY]),
+                ("queries", vec![self.depth, self.queried, QUERY_LEN]),
             ]),
         }
-        tensors.push(("candidates", vec![self.drawn, self.depth, SPLIT]));
+        tensors.push(("candidates", vec![self.candidate_count, self.depth, SPLIT_LEN]));
         tensors.push(("trees", vec![self.trees, self.tree_len()]));
         tensors
     }
@@ -165,7 +169,7 @@ impl Shape {
     pub(super) fn parameters(trees: &Trees, outputs: u64) -> Option<u64> {
         // Within these limits no position overflows.
         let is_small = trees.depth <= 16 && outputs <= 1 << 24 && trees.candidates <= 1 << 24;
-        let shape = is_small.then(|| Self::of(trees, outputs as usize))?;
+        let shape = is_small.then(|| Self::new(trees, outputs as usize))?;
         let grown = (shape.tree_len() as u64).checked_mul(trees.trees.into())?;
         grown.checked_add(shape.tree(0).0.start as u64)
     }
@@ -179,24 +183,24 @@ impl Shape {
     /// Returns the number of parameters per tree.
     #[must_use]
     pub fn tree_len(&self) -> usize {
-        self.depth * SPLIT + self.leaves() * self.outputs
+        self.depth * SPLIT_LEN + self.leaves() * self.outputs
     }
 
     pub(crate) fn start(&self) -> Range<usize> {
         1..1 + self.outputs
     }
 
-    pub(super) fn spread(&self) -> usize {
+    pub(super) fn curvature(&self) -> usize {
         self.start().end
     }
 
-    pub(super) fn found(&self) -> Range<usize> {
-        let start = self.spread() + 1;
-        start..start + self.columns * FOUND
+    pub(super) fn feature_stats(&self) -> Range<usize> {
+        let start = self.curvature() + 1;
+        start..start + self.columns * FEATURE_STATS_LEN
     }
 
     pub(super) fn baseline(&self) -> Range<usize> {
-        let start = self.found().end;
+        let start = self.feature_stats().end;
         start..start + self.intervals
     }
 
@@ -220,7 +224,7 @@ impl Shape {
     }
 
     pub(super) fn tuning(&self) -> Range<usize> {
-        self.centred_part(self.trends().end, TUNING)
+        self.centred_part(self.trends().end, TUNING_LEN)
     }
 
     /// A part that is empty unless the trees are centred.
@@ -230,7 +234,7 @@ impl Shape {
 
     /// The queries of one stage of greedy trees; empty for other methods.
     pub(super) fn queries(&self, stage: usize) -> Range<usize> {
-        let (start, length) = (self.tuning().end, self.queried * QUERY);
+        let (start, length) = (self.tuning().end, self.queried * QUERY_LEN);
         start + stage * length..start + (stage + 1) * length
     }
 
@@ -241,14 +245,14 @@ impl Shape {
 
     /// Returns the range of a candidate tree's splits.
     pub(super) fn candidate(&self, number: usize) -> Range<usize> {
-        let (start, length) = (self.queries(self.depth).start, self.depth * SPLIT);
+        let (start, length) = (self.queries(self.depth).start, self.depth * SPLIT_LEN);
         start + number * length..start + (number + 1) * length
     }
 
     /// The splits of a tree, then its leaves.
     pub(super) fn tree(&self, number: usize) -> (Range<usize>, Range<usize>) {
-        let start = self.candidate(self.drawn).start + number * self.tree_len();
-        let leaves = start + self.depth * SPLIT;
+        let start = self.candidate(self.candidate_count).start + number * self.tree_len();
+        let leaves = start + self.depth * SPLIT_LEN;
         (start..leaves, leaves..start + self.tree_len())
     }
 }
@@ -257,7 +261,7 @@ impl<'a> Forest<'a> {
     /// Wraps a parameter vector; `None` if its length or tree count is invalid.
     #[must_use]
     pub fn new(trees: &'a Trees, outputs: usize, parameters: &'a [f32]) -> Option<Self> {
-        let shape = Shape::of(trees, outputs);
+        let shape = Shape::new(trees, outputs);
         let forest = Self { trees, shape, parameters };
         let fits = shape.total() == parameters.len();
         (fits && forest.grown() <= shape.trees).then_some(forest)
@@ -278,7 +282,7 @@ impl<'a> Forest<'a> {
     /// Returns the number of boosting rounds so far.
     #[must_use]
     pub fn rounds(&self) -> usize {
-        self.grown().div_ceil(self.shape.each.max(1))
+        self.grown().div_ceil(self.shape.trees_per_round.max(1))
     }
 
     /// Returns the intercept of each output.
@@ -308,14 +312,14 @@ impl<'a> Forest<'a> {
     /// Returns the momentum.
     #[must_use]
     pub fn momentum(&self) -> f32 {
-        self.trees.way().momentum()
+        self.trees.sum_kind().momentum()
     }
 
     /// Returns a tree's weight. Momentum repeats a step in later rounds, so the weight is `(1 - m^a) / (1 - m)` for
     /// momentum m and an age of a rounds, including the tree's own.
     #[must_use]
     pub fn weight(&self, number: usize) -> f32 {
-        let rounds = self.rounds().saturating_sub(number / self.shape.each.max(1));
+        let rounds = self.rounds().saturating_sub(number / self.shape.trees_per_round.max(1));
         let momentum = f64::from(self.momentum());
         let left = (0..rounds).fold(1.0, |left, _| left * momentum);
         ((1.0 - left) / (1.0 - momentum)) as f32
@@ -323,7 +327,7 @@ impl<'a> Forest<'a> {
 
     /// Bytes that the splits of a tree take at most, as [`Forest::tree`] gives them.
     #[must_use]
-    pub fn bytes_of_splits(&self) -> usize {
+    pub fn max_split_bytes(&self) -> usize {
         let widest = self.trees.columns.iter().map(|values| bins(*values)).max().unwrap_or(0);
         self.shape.depth * widest
     }
@@ -343,7 +347,7 @@ impl<'a> Forest<'a> {
     }
 
     fn splits(&self, at: Range<usize>) -> Vec<Split> {
-        self.parameters[at].chunks_exact(SPLIT).map(|split| self.split(split)).collect()
+        self.parameters[at].chunks_exact(SPLIT_LEN).map(|split| self.split(split)).collect()
     }
 
     fn split(&self, numbers: &[f32]) -> Split {
@@ -355,7 +359,7 @@ impl<'a> Forest<'a> {
         }
         let mut right: Vec<bool> = match values {
             0 => (0..=edges().len()).map(|bin| bin > cut as usize).collect(),
-            _ if cut < 0.0 => by_chance(-cut, values),
+            _ if cut < 0.0 => random_subset(-cut, values),
             _ => self.ranks(column).iter().map(|rank| *rank >= cut).collect(),
         };
         // For a category with one value, missing values take the other side.

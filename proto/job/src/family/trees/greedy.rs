@@ -4,9 +4,9 @@
 //! Only `+ - * /` on f64 in a fixed order, so that every party has the same bits.
 
 use super::bins::bins;
-use super::draw::Draws;
-use super::forest::{CUTS, FOUND, Forest, ONE_VALUE, QUERY, SPLIT};
-use super::grow::{Growth, Step};
+use super::draw::SplitRng;
+use super::forest::{CUTS, FEATURE_STATS_LEN, Forest, ONE_VALUE, QUERY_LEN, SPLIT_LEN};
+use super::grow::{ForestGrower, Step};
 use super::histograms::{BUCKETS, Histograms, Query};
 
 /// Shrinkage of every tree when `training.learning_rate` is 1.
@@ -28,11 +28,11 @@ const GAIN_UPDATE: f32 = 0.3;
 /// A split as the parameters store it, with the loss that it saves.
 #[derive(Debug, Clone, Copy)]
 struct Choice {
-    split: [f32; SPLIT],
+    split: [f32; SPLIT_LEN],
     gain: f64,
 }
 
-impl Growth {
+impl ForestGrower {
     /// Adds the complete tree, gives every other tree its next level and moves it one stage on.
     pub(super) fn add_greedy(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
         let Some(forest) = Forest::new(&self.trees, self.shape.outputs(), parameters) else {
@@ -58,11 +58,11 @@ impl Growth {
             parameters.copy_within(self.shape.candidate(depth), splits.start);
             parameters[0] = (grown + 1) as f32;
         }
-        let mut draws = Draws::new(!self.seed, grown);
+        let mut draws = SplitRng::new(!self.seed, grown);
         for (stage, choices) in choices.iter().enumerate().rev() {
-            let mut best = (f64::NEG_INFINITY, [0.0; SPLIT]);
+            let mut best = (f64::NEG_INFINITY, [0.0; SPLIT_LEN]);
             for choice in choices {
-                self.note_gain(parameters, choice, stage);
+                self.record_gain(parameters, choice, stage);
                 let gain = choice.gain * (1.0 - GAIN_JITTER * draws.unit());
                 if gain > best.0 {
                     best = (gain, choice.split);
@@ -70,17 +70,17 @@ impl Growth {
             }
             let next = self.shape.candidate(stage + 1).start;
             parameters.copy_within(self.shape.candidate(stage), next);
-            parameters[next + stage * SPLIT..][..SPLIT].copy_from_slice(&best.1);
+            parameters[next + stage * SPLIT_LEN..][..SPLIT_LEN].copy_from_slice(&best.1);
         }
         self.draw_queries(parameters, &mut draws);
     }
 
     /// Chooses the columns that each stage examines next. On a wide table half of them have the highest gains so far, and
     /// the others are random. Columns that were never examined come first.
-    pub(super) fn draw_queries(&self, parameters: &mut [f32], draws: &mut Draws) {
-        let found = &parameters[self.shape.found()];
-        let priority = |column: usize| match found[column * FOUND] > 0.0 {
-            true => found[column * FOUND + 1],
+    pub(super) fn draw_queries(&self, parameters: &mut [f32], draws: &mut SplitRng) {
+        let statistics = &parameters[self.shape.feature_stats()];
+        let priority = |column: usize| match statistics[column * FEATURE_STATS_LEN] > 0.0 {
+            true => statistics[column * FEATURE_STATS_LEN + 1],
             false => f32::INFINITY,
         };
         let mut ranked: Vec<usize> = (0..self.trees.columns.len()).collect();
@@ -95,7 +95,7 @@ impl Growth {
                 let other = at + draws.below(order.len() - at);
                 order.swap(at, other);
             }
-            let queries = parameters[self.shape.queries(stage)].chunks_exact_mut(QUERY);
+            let queries = parameters[self.shape.queries(stage)].chunks_exact_mut(QUERY_LEN);
             for (query, column) in queries.zip(order) {
                 query.copy_from_slice(&[column as f32, draws.below(CUTS) as f32]);
             }
@@ -103,8 +103,8 @@ impl Growth {
     }
 
     /// Updates a column's number of examinations and its running mean of the gain per leaf.
-    fn note_gain(&self, parameters: &mut [f32], choice: &Choice, stage: usize) {
-        let at = self.shape.found().start + FOUND * choice.split[0] as usize;
+    fn record_gain(&self, parameters: &mut [f32], choice: &Choice, stage: usize) {
+        let at = self.shape.feature_stats().start + FEATURE_STATS_LEN * choice.split[0] as usize;
         let weight = if parameters[at] > 0.0 { GAIN_UPDATE } else { 1.0 };
         let gain = (choice.gain / f64::from(1 << stage)) as f32;
         parameters[at] += 1.0;

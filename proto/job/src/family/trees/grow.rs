@@ -5,16 +5,16 @@
 use super::Trees;
 use super::baseline;
 use super::bins::bins;
-use super::draw::{Draws, chances};
+use super::draw::{SplitRng, column_probabilities};
 use super::forest::{CUTS, Shape};
-use super::learn::{self, Outcomes, evenly};
+use super::learn::{self, Outcomes, uniform_cuts};
 use super::marginals;
-use super::way::Way;
+use super::method::SumKind;
 use crate::spec::{DataSpec, TrainingSpec};
 
 /// Grows a forest according to the job's settings.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Growth {
+pub(crate) struct ForestGrower {
     pub(super) trees: Trees,
     pub(super) shape: Shape,
     pub(super) outcomes: Outcomes,
@@ -36,46 +36,46 @@ pub(crate) struct Step {
     pub(crate) rounding: f64,
 }
 
-impl Growth {
+impl ForestGrower {
     /// Collects the settings from a job's sections.
     pub(crate) fn new(trees: &Trees, data: &DataSpec, training: &TrainingSpec) -> Self {
-        let shape = Shape::of(trees, data.output_width());
-        let outcomes = Outcomes::of(trees, data);
+        let shape = Shape::new(trees, data.output_width());
+        let outcomes = Outcomes::from_data(trees, data);
         let (rounds, is_recalibrated) =
             (training.fitting_rounds(), training.calibration_rounds > 0);
         Self { trees: trees.clone(), shape, outcomes, seed: training.seed, rounds, is_recalibrated }
     }
 
     pub(crate) fn is_greedy(&self) -> bool {
-        self.trees.way() == Way::Histograms
+        self.trees.sum_kind() == SumKind::Histograms
     }
 
     /// Initialises the parameters from the public bounds alone.
-    pub(crate) fn begin(&self, parameters: &mut [f32]) {
+    pub(crate) fn initialise(&self, parameters: &mut [f32]) {
         let known = parameters[self.shape.cuts()].chunks_exact_mut(CUTS);
         for (cuts, values) in known.zip(&self.trees.columns) {
-            cuts.copy_from_slice(&evenly(bins(*values) - 1));
+            cuts.copy_from_slice(&uniform_cuts(bins(*values) - 1));
         }
-        parameters[self.shape.spread()] = 0.25;
-        parameters[self.shape.baseline()].fill(baseline::UNKNOWN);
-        if self.trees.way() == Way::Centred {
+        parameters[self.shape.curvature()] = 0.25;
+        parameters[self.shape.baseline()].fill(baseline::INITIAL_HAZARD);
+        if self.trees.sum_kind() == SumKind::Centred {
             let even = |values: &u32| vec![1.0 / bins(*values) as f32; bins(*values)];
             let even: Vec<f32> = self.trees.columns.iter().flat_map(even).collect();
             parameters[self.shape.marginals()].copy_from_slice(&even);
             self.write_tuning(parameters, 0.0);
         }
-        self.draw(parameters);
+        self.draw_candidates(parameters);
     }
 
     /// Copies another job's forest and draws the next candidates.
     ///
     /// # Errors
     /// If there is no room for the trees of both.
-    pub(crate) fn go_on(&self, from: &[f32], parameters: &mut [f32]) -> Result<(), String> {
+    pub(crate) fn continue_from(&self, from: &[f32], parameters: &mut [f32]) -> Result<(), String> {
         let added = self.rounds.saturating_mul(self.trees.trees_per_round);
-        let (grown, room) = (from.first().map_or(0, |grown| *grown as u32), self.trees.trees);
+        let (grown, capacity) = (from.first().map_or(0, |grown| *grown as u32), self.trees.trees);
         let needed = grown.saturating_add(added);
-        if room < needed {
+        if capacity < needed {
             return Err(format!(
                 "its model has {grown} trees and this job adds {added}: set model.trees to {needed}"
             ));
@@ -87,43 +87,43 @@ impl Growth {
         let used = self.shape.tree(grown as usize).0.start;
         let trees = from.get(..used).ok_or_else(|| "its model has a different shape".to_owned())?;
         parameters[..used].copy_from_slice(trees);
-        if self.trees.way() == Way::Centred {
+        if self.trees.sum_kind() == SumKind::Centred {
             self.write_tuning(parameters, 0.0);
         }
-        self.draw(parameters);
+        self.draw_candidates(parameters);
         Ok(())
     }
 
     /// Returns the length and squared L2 sensitivity of the statistics round's vector.
-    pub(crate) fn counts(&self) -> (usize, f64) {
+    pub(crate) fn statistics_shape(&self) -> (usize, f64) {
         let moments = self.outcomes.moments();
         // A record is in one bin of each column, and has one outcome.
         let weight = self.trees.column_weight(self.outcomes);
         let columns = self.trees.columns.len() as f64 * weight * weight;
-        let norm = columns + (1 + self.outcomes.most_of_moments()) as f64;
-        (self.trees.counted(self.outcomes) + moments, norm)
+        let norm = columns + (1 + self.outcomes.moments_squared_norm()) as f64;
+        (self.trees.statistics_counts(self.outcomes) + moments, norm)
     }
 
     /// Applies the statistics round's sum. Returns the moments of a numeric label.
-    pub(crate) fn learn<'a>(
+    pub(crate) fn apply_statistics<'a>(
         &self,
         parameters: &mut [f32],
         sums: &'a [f64],
         noise: f64,
     ) -> &'a [f64] {
         let (counts, moments) = sums.split_at(sums.len() - self.outcomes.moments());
-        if self.trees.way() == Way::Centred {
+        if self.trees.sum_kind() == SumKind::Centred {
             marginals::learn((&self.trees, self.shape), self.outcomes, parameters, counts, noise);
             if let Outcomes::Count(_) = self.outcomes {
-                parameters[self.shape.spread()] = marginals::curvature_of_count(moments, noise);
+                parameters[self.shape.curvature()] = marginals::curvature_of_count(moments, noise);
             }
         } else {
             learn::learn(&self.trees, self.shape, self.outcomes, parameters, counts, noise);
         }
-        self.draw(parameters);
+        self.draw_candidates(parameters);
         let Outcomes::Times(_) = self.outcomes else { return moments };
-        let spread = baseline::learn(moments, noise, &mut parameters[self.shape.baseline()]);
-        parameters[self.shape.spread()] = spread * self.trees.way().steepest();
+        let spread = baseline::estimate(moments, noise, &mut parameters[self.shape.baseline()]);
+        parameters[self.shape.curvature()] = spread * self.trees.sum_kind().unit_curvature();
         &[]
     }
 
@@ -133,17 +133,17 @@ impl Growth {
     }
 
     /// Adds the trees fitted to a training round's sum.
-    pub(crate) fn add(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
-        let spread = f64::from(parameters[self.shape.spread()]);
+    pub(crate) fn add_trees(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
+        let spread = f64::from(parameters[self.shape.curvature()]);
         let information = (step.records * spread).max(1.0);
         let grown = parameters[0] as usize;
-        let trees = match self.trees.way() {
-            Way::Histograms => return self.add_greedy(parameters, sums, step),
-            Way::Centred => self.step_centred(parameters, sums, step),
-            Way::Leaves => self.best(sums, information, step),
-            Way::Contrasts => {
-                self.note(parameters, sums, step.noise);
-                self.all(sums, information, step)
+        let trees = match self.trees.sum_kind() {
+            SumKind::Histograms => return self.add_greedy(parameters, sums, step),
+            SumKind::Centred => self.step_centred(parameters, sums, step),
+            SumKind::Leaves => self.select_best_trees(sums, information, step),
+            SumKind::Contrasts => {
+                self.record_gains(parameters, sums, step.noise);
+                self.step_contrasts(sums, information, step)
             }
         };
         for (number, (candidate, values)) in (grown..).zip(&trees) {
@@ -154,23 +154,23 @@ impl Growth {
             parameters.copy_within(self.shape.candidate(*candidate), splits.start);
         }
         parameters[0] = (grown + trees.len()) as f32;
-        self.draw(parameters);
+        self.draw_candidates(parameters);
     }
 
     /// Draws the trees of the next round. Greedy trees begin with these in their pipeline, so that the first rounds add
     /// trees, too.
-    fn draw(&self, parameters: &mut [f32]) {
-        let mut draws = Draws::new(self.seed, parameters[0] as usize);
-        let chances = match self.trees.way() {
-            Way::Centred => self.centred_chances(parameters),
-            _ => chances(&parameters[self.shape.found()]),
+    fn draw_candidates(&self, parameters: &mut [f32]) {
+        let mut draws = SplitRng::new(self.seed, parameters[0] as usize);
+        let chances = match self.trees.sum_kind() {
+            SumKind::Centred => self.centred_column_probabilities(parameters),
+            _ => column_probabilities(&parameters[self.shape.feature_stats()]),
         };
-        if self.trees.way() == Way::Histograms {
+        if self.trees.sum_kind() == SumKind::Histograms {
             self.draw_queries(parameters, &mut draws);
         }
         let (known, next) = parameters.split_at_mut(self.shape.ranks().end);
         let cuts = &known[self.shape.cuts()];
-        for number in 0..self.shape.drawn() {
+        for number in 0..self.shape.candidate_count() {
             let at = self.shape.candidate(number);
             for split in next[at.start - known.len()..at.end - known.len()].chunks_exact_mut(3) {
                 split.copy_from_slice(&draws.split(&chances, &self.trees, cuts));

@@ -11,8 +11,8 @@ use std::ops::Range;
 
 use super::Trees;
 use super::bins::bins;
-use super::draw::Draws;
-use super::forest::{CUTS, Forest, QUERY};
+use super::draw::SplitRng;
+use super::forest::{CUTS, Forest, QUERY_LEN};
 
 /// Buckets of a histogram. The last one holds missing cells. Thresholds change from tree to tree, so the forest still uses
 /// every cut of a column.
@@ -82,7 +82,7 @@ impl Histograms {
         if rows == outputs {
             return (0..rows * rows).map(|at| f32::from(at / rows == at % rows)).collect();
         }
-        let (mut draws, size) = (Draws::new(u64::MAX, grown), 1.0 / (rows as f32).sqrt());
+        let (mut draws, size) = (SplitRng::new(u64::MAX, grown), 1.0 / (rows as f32).sqrt());
         (0..rows * outputs).map(|_| if draws.below(2) == 0 { size } else { -size }).collect()
     }
 }
@@ -91,7 +91,7 @@ impl Forest<'_> {
     /// The columns whose histograms the next round sums for a stage of greedy trees.
     #[must_use]
     pub fn queries(&self, stage: usize) -> Vec<Query> {
-        let stored = self.parameters()[self.shape().queries(stage)].chunks_exact(QUERY);
+        let stored = self.parameters()[self.shape().queries(stage)].chunks_exact(QUERY_LEN);
         stored.map(|query| self.query(self.column(query[0]), query[1])).collect()
     }
 

@@ -5,12 +5,12 @@
 use super::Trees;
 use super::bins::bins;
 use super::forest::{CUTS, Shape};
-use super::way::Method;
+use super::method::Method;
 use crate::arithmetic::ln;
 use crate::spec::{DataSpec, LabelValues};
 
 /// Outcome frequencies are clamped to at least this distance from 0 and 1. The trees can learn more extreme rates.
-pub(super) const LEAST_SHARE: f64 = 0.005;
+pub(super) const MIN_SHARE: f64 = 0.005;
 
 /// Strength of the shrinkage towards the mean outcome: pseudo-records, plus a multiple of the noise standard deviation.
 pub(super) const PRIOR: (f64, f64) = (20.0, 2.0);
@@ -33,7 +33,7 @@ pub enum Outcomes {
 impl Outcomes {
     /// Derives the outcomes from a job's label.
     #[must_use]
-    pub fn of(trees: &Trees, data: &DataSpec) -> Self {
+    pub fn from_data(trees: &Trees, data: &DataSpec) -> Self {
         match data.label.values {
             _ if data.label.duration.is_some() => Self::Times(trees.intervals.len()),
             LabelValues::Number { .. } => Self::Number,
@@ -44,7 +44,7 @@ impl Outcomes {
 
     /// Returns the number of outcomes.
     #[must_use]
-    pub fn number(self) -> usize {
+    pub fn count(self) -> usize {
         if let Self::Classes(classes) = self { classes } else { 2 }
     }
 
@@ -63,7 +63,7 @@ impl Outcomes {
 
     /// Returns the squared L2 sensitivity of the label statistics.
     #[must_use]
-    pub fn most_of_moments(self) -> usize {
+    pub fn moments_squared_norm(self) -> usize {
         // A record has one last observation and at most one event.
         if let Self::Times(_) = self { 2 } else { self.moments() }
     }
@@ -73,12 +73,12 @@ impl Trees {
     /// Returns the number of counts in the statistics round: per outcome, per bin of each numeric column, and per bin
     /// and outcome of each category.
     #[must_use]
-    pub fn counted(&self, outcomes: Outcomes) -> usize {
+    pub fn statistics_counts(&self, outcomes: Outcomes) -> usize {
         let own = |values: &u32| match values {
-            0 => self.counts_of_number(),
-            _ => bins(*values) * outcomes.number(),
+            0 => self.numeric_column_counts(),
+            _ => bins(*values) * outcomes.count(),
         };
-        outcomes.number() + self.columns.iter().map(own).sum::<usize>()
+        outcomes.count() + self.columns.iter().map(own).sum::<usize>()
     }
 }
 
@@ -91,7 +91,7 @@ pub(super) fn learn(
     counts: &[f64],
     noise: f64,
 ) {
-    let outcomes = kind.number();
+    let outcomes = kind.count();
     let (totals, mut counts) = counts.split_at(outcomes);
     let shares = shares(totals);
     let starts = &mut parameters[shape.start()];
@@ -101,12 +101,12 @@ pub(super) fn learn(
         [start] => *start = ln(shares[1] / shares[0]) as f32,
         starts => starts.iter_mut().zip(&shares).for_each(|(start, p)| *start = ln(*p) as f32),
     }
-    let spread = match kind {
+    let curvature = match kind {
         Outcomes::Classes(_) => shares.iter().map(|p| p * (1.0 - p)).sum::<f64>() / outcomes as f64,
-        Outcomes::Number => trees.way().steepest().into(),
+        Outcomes::Number => trees.sum_kind().unit_curvature().into(),
         Outcomes::Count(_) | Outcomes::Times(_) => 1.0,
     };
-    parameters[shape.spread()] = spread as f32;
+    parameters[shape.curvature()] = curvature as f32;
     let (mut rank, mut marginal) = (shape.ranks().start, shape.marginals().start);
     for (column, values) in trees.columns.iter().enumerate() {
         let each = if *values == 0 { 1 } else { outcomes };
@@ -115,20 +115,22 @@ pub(super) fn learn(
         let listed = &own[..own.len() - each];
         let at = shape.cuts().start + column * CUTS;
         let cuts = if *values == 0 {
-            between(listed.iter().map(|count| (count - noise).max(0.0)))
+            quantile_cuts(listed.iter().map(|count| (count - noise).max(0.0)))
         } else {
             let order = match trees.method {
-                Method::Random => order(listed, outcomes, shares[outcomes - 1], noise),
+                Method::Random => order_by_outcome(listed, outcomes, shares[outcomes - 1], noise),
                 _ => order_by_main_direction(listed, &shares, noise),
             };
             let ranks = &mut parameters[rank..rank + order.len()];
             order.iter().enumerate().for_each(|(place, value)| ranks[*value] = place as f32);
             let count = |value: &usize| listed[value * each..(value + 1) * each].iter().sum();
             let all: f64 = totals.iter().sum();
-            let least = 0.001 * all.max(0.0) / order.len() as f64;
+            let floor = 0.001 * all.max(0.0) / order.len() as f64;
             // Values from the next rank onwards go right.
-            between(order.iter().map(count).map(|count: f64| (count - noise).max(0.0) + least))
-                .map(|cut| cut + 1.0)
+            quantile_cuts(
+                order.iter().map(count).map(|count: f64| (count - noise).max(0.0) + floor),
+            )
+            .map(|cut| cut + 1.0)
         };
         parameters[at..at + CUTS].copy_from_slice(&cuts);
         rank += *values as usize;
@@ -156,13 +158,13 @@ fn write_rounded_shares(sizes: impl Iterator<Item = f64> + Clone, shares: &mut [
 fn shares(totals: &[f64]) -> Vec<f64> {
     let all: f64 = totals.iter().map(|total| total.max(0.0)).sum();
     let even = 1.0 / totals.len() as f64;
-    let least = LEAST_SHARE.min(even / 2.0);
+    let floor = MIN_SHARE.min(even / 2.0);
     let share = |total: &f64| if all > 0.0 { total.max(0.0) / all } else { even };
-    totals.iter().map(|total| share(total).clamp(least, 1.0 - least)).collect()
+    totals.iter().map(|total| share(total).clamp(floor, 1.0 - floor)).collect()
 }
 
 /// Sorts a category's values by the increasing rate of the last outcome.
-fn order(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> {
+fn order_by_outcome(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> {
     let (records, deviations) = PRIOR;
     let excess = |bin: &[f64]| {
         let all: f64 = bin.iter().sum();
@@ -181,7 +183,7 @@ fn order(counts: &[f64], outcomes: usize, share: f64, noise: f64) -> Vec<usize> 
 pub(super) fn order_by_main_direction(counts: &[f64], shares: &[f64], noise: f64) -> Vec<usize> {
     let outcomes = shares.len();
     if let [_, last] = shares {
-        return order(counts, outcomes, *last, noise);
+        return order_by_outcome(counts, outcomes, *last, noise);
     }
     let excess = |bin: &[f64]| {
         let all: f64 = bin.iter().sum();
@@ -208,7 +210,7 @@ pub(super) fn order_by_main_direction(counts: &[f64], shares: &[f64], noise: f64
 }
 
 /// Returns the bin after which each evenly spaced quantile lies; never the last bin.
-pub(super) fn between(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
+pub(super) fn quantile_cuts(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
     let mut below: Vec<f64> = counts
         .scan(0.0, |sum, count| {
             *sum += count;
@@ -217,7 +219,7 @@ pub(super) fn between(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
         .collect();
     let total = below.pop().unwrap_or(0.0);
     if total <= 0.0 {
-        return evenly(below.len() + 1);
+        return uniform_cuts(below.len() + 1);
     }
     std::array::from_fn(|at| {
         let wanted = total * (at + 1) as f64 / (CUTS + 1) as f64;
@@ -232,7 +234,7 @@ pub(super) fn between(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
 }
 
 /// Returns evenly spaced cuts, for use without counts.
-pub(super) fn evenly(bins: usize) -> [f32; CUTS] {
+pub(super) fn uniform_cuts(bins: usize) -> [f32; CUTS] {
     std::array::from_fn(|at| ((at + 1) * bins / (CUTS + 1)).min(bins.saturating_sub(2)) as f32)
 }
 
@@ -244,7 +246,7 @@ mod tests {
     fn categories_stand_in_the_order_of_their_outcomes() {
         // Negative and positive records of four values.
         let counts = [500.0, 500.0, 900.0, 100.0, 10.0, 990.0, 700.0, 300.0];
-        assert_eq!(order(&counts, 2, 0.47, 0.0), [1, 3, 0, 2]);
+        assert_eq!(order_by_outcome(&counts, 2, 0.47, 0.0), [1, 3, 0, 2]);
     }
 
     #[test]
@@ -263,13 +265,13 @@ mod tests {
 
     #[test]
     fn cuts_part_records_evenly() {
-        let cuts = between([1000.0; 4].into_iter());
+        let cuts = quantile_cuts([1000.0; 4].into_iter());
         assert_eq!((cuts[0], cuts[CUTS / 2], cuts[CUTS - 1]), (0.0, 1.0, 2.0));
         // Almost all records are in one bin, so every cut is adjacent to it.
-        let cuts = between([3.0, 1e6, 2.0, 1.0].into_iter());
+        let cuts = quantile_cuts([3.0, 1e6, 2.0, 1.0].into_iter());
         assert!(cuts.iter().all(|cut| *cut <= 1.0), "{cuts:?}");
-        assert_eq!(between([5.0].into_iter()), [0.0; CUTS]);
-        assert_eq!(between([0.0; 64].into_iter()), evenly(64));
-        assert!(evenly(64).windows(2).all(|pair| pair[0] <= pair[1]));
+        assert_eq!(quantile_cuts([5.0].into_iter()), [0.0; CUTS]);
+        assert_eq!(quantile_cuts([0.0; 64].into_iter()), uniform_cuts(64));
+        assert!(uniform_cuts(64).windows(2).all(|pair| pair[0] <= pair[1]));
     }
 }

@@ -8,8 +8,8 @@
 use super::Trees;
 use super::bins::bins;
 use super::forest::{CUTS, Shape};
-use super::learn::{Outcomes, between, order_by_main_direction};
-use super::way::Method;
+use super::learn::{Outcomes, order_by_main_direction, quantile_cuts};
+use super::method::Method;
 use crate::arithmetic::ln_ratio;
 
 /// Share of the first round's squared norm that goes to the label's totals and moments. Every later step depends on them,
@@ -28,7 +28,7 @@ impl Trees {
 
     /// Counts of one numeric column in the first round. The last one is of missing cells.
     #[must_use]
-    pub fn counts_of_number(&self) -> usize {
+    pub fn numeric_column_counts(&self) -> usize {
         (bins(0) - 1).div_ceil(self.bins_per_count()) + 1
     }
 
@@ -38,7 +38,7 @@ impl Trees {
         if self.method != Method::Centred {
             return 1.0;
         }
-        let label = (1 + outcomes.most_of_moments()) as f64;
+        let label = (1 + outcomes.moments_squared_norm()) as f64;
         let all_columns = label * (1.0 - LABEL_SHARE) / LABEL_SHARE;
         (all_columns / self.columns.len().max(1) as f64).min(1.0).sqrt()
     }
@@ -52,7 +52,7 @@ pub(super) fn learn(
     counts: &[f64],
     noise: f64,
 ) {
-    let (outcomes, weight) = (kind.number(), trees.column_weight(kind));
+    let (outcomes, weight) = (kind.count(), trees.column_weight(kind));
     let (totals, mut counts) = counts.split_at(outcomes);
     let totals: Vec<f64> = totals.iter().map(|total| total.max(noise / 2.0).max(0.5)).collect();
     let records: f64 = totals.iter().sum();
@@ -65,22 +65,23 @@ pub(super) fn learn(
         // The curvature of the normalised loss, for the class where it is largest.
         curvature = shares.iter().map(|share| share.min(1.0 - share)).fold(0.0, f64::max);
     }
-    parameters[shape.spread()] = curvature as f32;
+    parameters[shape.curvature()] = curvature as f32;
     let noise = noise / weight;
     let (mut rank, mut marginal) = (shape.ranks().start, shape.marginals().start);
     for (column, values) in trees.columns.iter().enumerate() {
-        let length = if *values == 0 { trees.counts_of_number() } else { bins(*values) * outcomes };
+        let length =
+            if *values == 0 { trees.numeric_column_counts() } else { bins(*values) * outcomes };
         let own: Vec<f64> = counts[..length].iter().map(|count| count / weight).collect();
         counts = &counts[length..];
         let (sizes, cuts) = if *values == 0 {
             let sizes = fine_bins(&own, trees.bins_per_count(), noise);
-            let cuts = between(sizes[..sizes.len() - 1].iter().copied());
+            let cuts = quantile_cuts(sizes[..sizes.len() - 1].iter().copied());
             (sizes, cuts)
         } else {
             let order = order_by_main_direction(&own[..length - outcomes], &shares, noise);
             order.iter().enumerate().for_each(|(at, value)| parameters[rank + value] = at as f32);
             let sizes = category_sizes(&own, outcomes, records, noise);
-            let cuts = between(order.iter().map(|value| sizes[*value])).map(|cut| cut + 1.0);
+            let cuts = quantile_cuts(order.iter().map(|value| sizes[*value])).map(|cut| cut + 1.0);
             (sizes, cuts)
         };
         parameters[shape.cuts().start + column * CUTS..][..CUTS].copy_from_slice(&cuts);

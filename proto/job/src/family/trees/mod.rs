@@ -18,9 +18,9 @@ mod grow;
 mod histograms;
 mod learn;
 mod marginals;
+mod method;
 mod settings;
 mod shares;
-mod way;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,12 +37,12 @@ pub use centred::CentredContrasts;
 pub(crate) use check::check;
 pub use contrasts::Contrast;
 pub use forest::{Forest, Shape, Split};
-pub(crate) use grow::{Growth, Step};
+pub(crate) use grow::{ForestGrower, Step};
 pub use histograms::{BUCKETS, Histograms, Query};
 pub use learn::Outcomes;
-pub(crate) use settings::{fill, noise_of_counts};
+pub use method::{Method, SumKind};
+pub(crate) use settings::{default_statistics_noise, fill_defaults};
 pub use shares::bin_shares;
-pub use way::{Method, Way};
 
 /// Maximum tree depth.
 const MAX_DEPTH: u32 = 8;
@@ -51,10 +51,10 @@ const MAX_DEPTH: u32 = 8;
 const MAX_TREES: u32 = 100_000;
 
 /// Maximum number of candidates per round.
-const MAX_EACH: u32 = 256;
+const MAX_CANDIDATES: u32 = 256;
 
 /// Number of splits used for fairness attribution. With more, noise would dominate their outer products.
-const EXPLAINED: usize = 80;
+const MAX_ATTRIBUTION_SPLITS: usize = 80;
 
 /// Largest gradient that greedy trees leave unclipped. For a numeric label it is an error of 16 standard deviations.
 const MAX_GREEDY_GRADIENT: f64 = 4.0;
@@ -103,33 +103,33 @@ pub struct Trees {
 impl Trees {
     /// Returns the number of parameters for the given number of outputs.
     #[must_use]
-    pub fn total(&self, outputs: usize) -> usize {
-        Shape::of(self, outputs).total()
+    pub fn parameter_count(&self, outputs: usize) -> usize {
+        Shape::new(self, outputs).total()
     }
 
     /// Returns the length of a training round's vector.
     #[must_use]
     pub fn sum_len(&self, outputs: usize) -> usize {
         let (drawn, outputs) = (self.candidates as usize, outputs.max(1));
-        let contrasts = || drawn * Contrast::of(self.depth as usize).len();
-        match self.way() {
-            Way::Leaves => drawn * (2 << self.depth.min(MAX_DEPTH)) * outputs,
-            Way::Contrasts => contrasts() * outputs,
-            Way::Centred => (contrasts() + 1) * outputs,
-            Way::Histograms => Histograms::new(self, outputs).leaves().end,
+        let contrasts = || drawn * Contrast::for_depth(self.depth as usize).len();
+        match self.sum_kind() {
+            SumKind::Leaves => drawn * (2 << self.depth.min(MAX_DEPTH)) * outputs,
+            SumKind::Contrasts => contrasts() * outputs,
+            SumKind::Centred => (contrasts() + 1) * outputs,
+            SumKind::Histograms => Histograms::new(self, outputs).leaves().end,
         }
     }
 
     /// Returns the factor from a record's squared gradient to the squared norm of its contribution; an average for
     /// centred trees.
     #[must_use]
-    pub fn weight(&self) -> f64 {
-        let each: f64 = match self.way() {
-            Way::Centred => return 1.0,
-            Way::Histograms => return (Histograms::new(self, 1).per_record() + 1) as f64,
-            Way::Leaves => 1.0,
-            Way::Contrasts => {
-                Contrast::of(self.depth as usize).iter().map(|c| c.weight * c.weight).sum()
+    pub fn squared_norm_factor(&self) -> f64 {
+        let each: f64 = match self.sum_kind() {
+            SumKind::Centred => return 1.0,
+            SumKind::Histograms => return (Histograms::new(self, 1).per_record() + 1) as f64,
+            SumKind::Leaves => 1.0,
+            SumKind::Contrasts => {
+                Contrast::for_depth(self.depth as usize).iter().map(|c| c.weight * c.weight).sum()
             }
         };
         f64::from(self.candidates) * each
@@ -138,27 +138,27 @@ impl Trees {
     /// Returns the default clip norm. With method `random` no record exceeds it: the gradient's norm is at most 1 for
     /// one output and `sqrt(2)` for several classes, and second derivatives are at most 1.
     #[must_use]
-    pub fn norm(&self, outputs: usize) -> f64 {
+    pub fn default_clip_norm(&self, outputs: usize) -> f64 {
         let gradient = match self.method {
             Method::Greedy => MAX_GREEDY_GRADIENT * MAX_GREEDY_GRADIENT,
             Method::Random if outputs > 1 => 2.0,
             Method::Random | Method::Centred => 1.0,
         };
-        let curvature = if self.way().is_newton() { 1.0 } else { 0.0 };
-        ((gradient + curvature) * self.weight()).sqrt()
+        let curvature = if self.sum_kind().is_newton() { 1.0 } else { 0.0 };
+        ((gradient + curvature) * self.squared_norm_factor()).sqrt()
     }
 
     /// Returns the number of final splits that serve as features for attribution. A forest is nearly a weighted sum of
     /// split indicators, and random splits are representative of all (Rahimi and Recht 2007, "Random features for
     /// large-scale kernel machines").
     #[must_use]
-    pub fn explained(&self) -> usize {
-        EXPLAINED.min(self.trees as usize * self.depth as usize)
+    pub fn attribution_splits(&self) -> usize {
+        MAX_ATTRIBUTION_SPLITS.min(self.trees as usize * self.depth as usize)
     }
 
     /// Derives [`Self::columns`] from the data section.
     #[must_use]
-    pub fn columns_of(data: &DataSpec) -> Vec<u32> {
+    pub fn column_cardinalities(data: &DataSpec) -> Vec<u32> {
         let width = |feature: &FeatureSpec| match feature {
             FeatureSpec::Numeric { .. } => vec![0],
             FeatureSpec::Block { count, .. } => vec![0; *count as usize],
@@ -180,9 +180,9 @@ impl Family for Trees {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        let mut found = super::all_bounded([
+        let mut found = super::check_all_bounded([
             ("model.depth", self.depth, MAX_DEPTH),
-            ("model.candidates", self.candidates, MAX_EACH),
+            ("model.candidates", self.candidates, MAX_CANDIDATES),
             ("model.trees_per_round", self.trees_per_round, self.candidates),
             ("model.trees", self.trees, MAX_TREES),
         ]);
@@ -191,17 +191,17 @@ impl Family for Trees {
             Method::Random | Method::Greedy => 0..=0,
         };
         let problem = "must be 2 to 156 with method \"centred\", and left out with the others";
-        found.unless(bins.contains(&self.histogram_bins), "model.histogram_bins", problem);
+        found.require(bins.contains(&self.histogram_bins), "model.histogram_bins", problem);
         if !self.intervals.is_empty() {
             found.check(check_intervals(&self.intervals));
         }
-        found.end()
+        found.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
         super::check_no_text(data, self.name(), "columns")?;
         let problem = "does not match data.features; leave it out";
-        require(self.columns == Self::columns_of(data), "model.columns", problem)?;
+        require(self.columns == Self::column_cardinalities(data), "model.columns", problem)?;
         match (&data.label.duration, self.intervals.is_empty()) {
             (Some(_), true) => {
                 let problem = "is missing: the ends of the intervals into which time is divided, in the unit of the durations, \
@@ -217,7 +217,7 @@ impl Family for Trees {
         }
     }
 
-    fn learns_times(&self) -> bool {
+    fn is_time_to_event(&self) -> bool {
         true
     }
 
@@ -225,7 +225,7 @@ impl Family for Trees {
         &self.intervals
     }
 
-    fn learns_any_label(&self) -> bool {
+    fn supports_any_label(&self) -> bool {
         true
     }
 
@@ -240,18 +240,18 @@ impl Family for Trees {
     /// The layout that [`Forest`] reads.
     fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
         let mut layout = ParameterLayout::empty();
-        for (name, shape) in Shape::of(self, outputs).tensors() {
-            layout.push(name.to_owned(), shape, 1, Initial::All(0.0));
+        for (name, shape) in Shape::new(self, outputs).tensors() {
+            layout.push(name.to_owned(), shape, 1, Initial::Constant(0.0));
         }
         layout
     }
 
     fn last_layer(&self, _: usize) -> Option<LastLayer> {
-        Some(LastLayer { inputs: self.explained(), is_whole: false })
+        Some(LastLayer { inputs: self.attribution_splits(), is_whole: false })
     }
 
     fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
-        Some(OutputLayer::Forest(Shape::of(self, data.output_width())))
+        Some(OutputLayer::Forest(Shape::new(self, data.output_width())))
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {
@@ -263,15 +263,15 @@ impl Family for Trees {
         let kept_per_record = 8 * data.output_width().max(1) as u64 + self.columns.len() as u64;
         let leaves = (u64::from(self.candidates) << self.depth.min(MAX_DEPTH)) * 2;
         // Sums by leaf: of a thread's units, of one unit, and of all.
-        let sums = match self.way() {
-            Way::Histograms => self.sum_len(data.output_width()) as u64,
+        let sums = match self.sum_kind() {
+            SumKind::Histograms => self.sum_len(data.output_width()) as u64,
             _ => leaves.saturating_mul(data.output_width().max(1) as u64),
         };
         let microbatch = sums.saturating_mul(4 * 8);
-        Memory { microbatch: Some(microbatch), frozen: 0, kept_per_record }
+        Memory { microbatch: Some(microbatch), frozen: 0, cached_per_record: kept_per_record }
     }
 
-    fn in_words(&self, _: usize) -> String {
+    fn describe(&self, _: usize) -> String {
         format!("up to {} boosted trees of {} levels", self.trees, self.depth)
     }
 

@@ -10,7 +10,7 @@ const MIN_HISTOGRAM_BINS: f64 = 6.0;
 /// The first round's noise multiplier. With all three attempts the round takes about a tenth of the job's privacy
 /// budget, and a thirtieth with method `random`. A Gaussian mechanism reveals about `epsilon / sqrt(2 ln(1 / delta))`
 /// standard deviations.
-pub(crate) fn noise_of_counts(privacy: &PrivacySpec, method: Method) -> f64 {
+pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
     let all = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
     let squared: f64 = if method == Method::Centred { 22.0 } else { 60.0 };
@@ -18,10 +18,10 @@ pub(crate) fn noise_of_counts(privacy: &PrivacySpec, method: Method) -> f64 {
 }
 
 /// Fills in the model settings that are 0 with defaults for the given number of records.
-pub(crate) fn fill(spec: &mut JobSpec, records: u64) {
+pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
     let ModelSpec::Trees(trees) = &mut spec.model else { return };
     if trees.columns.is_empty() {
-        trees.columns = Trees::columns_of(&spec.data);
+        trees.columns = Trees::column_cardinalities(&spec.data);
     }
     let is_private = spec.privacy.mode.is_private();
     let columns = u32::try_from(trees.columns.len()).unwrap_or(u32::MAX);
@@ -31,11 +31,11 @@ pub(crate) fn fill(spec: &mut JobSpec, records: u64) {
         // Every column and every category value needs enough random splits to be represented.
         Method::Centred => {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
-            let most = (1 << 14) / spec.data.output_width().max(1) as u32;
+            let limit = (1 << 14) / spec.data.output_width().max(1) as u32;
             // A file that sets `trees` may count on the 20 trees a round of the method `random`.
             let room = trees.trees.checked_div(spec.training.rounds).filter(|_| trees.trees > 0);
-            let most = most.min(room.map_or(u32::MAX, |room| room.max(20)));
-            (4, (columns / 4).max(inputs / 200).clamp(12, 48).min(most.max(1)))
+            let limit = limit.min(room.map_or(u32::MAX, |room| room.max(20)));
+            (4, (columns / 4).max(inputs / 200).clamp(12, 48).min(limit.max(1)))
         }
         Method::Greedy => (6, 1),
     };

@@ -17,7 +17,7 @@ const SMOOTHING: f64 = 1.0 / (CUTS + 1) as f64;
 /// smoothing alone, nor which value of a two-valued category is more frequent. `None` if `parameters` are too few.
 #[must_use]
 pub fn bin_shares(trees: &Trees, outputs: usize, parameters: &[f32]) -> Option<Vec<Vec<f64>>> {
-    let shape = Shape::of(trees, outputs);
+    let shape = Shape::new(trees, outputs);
     let cuts = parameters.get(shape.cuts())?.chunks_exact(CUTS);
     let mut ranks = parameters.get(shape.ranks())?;
     let mut marginals = parameters.get(shape.marginals())?.iter();
@@ -88,7 +88,7 @@ fn shares_between(counts: &[usize], left_part: impl Fn(usize) -> f64) -> Vec<f64
 
 #[cfg(test)]
 mod tests {
-    use super::super::learn::between;
+    use super::super::learn::quantile_cuts;
     use super::*;
 
     #[test]
@@ -99,7 +99,7 @@ mod tests {
         (grades[10], grades[40], grades[70]) = (0.6, 0.1, 0.3);
         let slope: Vec<f64> = (0..100).map(|bin| f64::from(2 * bin + 1) / 10_000.0).collect();
         for truth in [flag, grades, slope] {
-            let found = number_shares(&between(truth.iter().copied()), truth.len());
+            let found = number_shares(&quantile_cuts(truth.iter().copied()), truth.len());
             let mut gap = 0.0;
             for (found, truth) in found.iter().zip(&truth) {
                 gap += found - truth;
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn shares_of_a_category_follow_its_ranks() {
         let by_rank = [0.05, 0.05, 0.05, 0.05, 0.2, 0.2, 0.2, 0.2];
-        let cuts = between(by_rank.into_iter()).map(|cut| cut + 1.0);
+        let cuts = quantile_cuts(by_rank.into_iter()).map(|cut| cut + 1.0);
         let found = category_shares(&cuts, &[5.0, 1.0, 0.0, 2.0, 3.0, 4.0, 6.0, 7.0]);
         assert!((found[0] - 0.2).abs() < 0.02 && (found[1] - 0.05).abs() < 0.02, "{found:?}");
         assert_eq!(category_shares(&[1.0; CUTS], &[0.0]), [1.0]);

@@ -28,7 +28,8 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
     let held = |text: &str| {
         let spec = JobSpec::from_toml(&format!("{text}\n[evaluation]\nholdout = 0.25\n")).unwrap();
         let plan = Plan::expected(&spec, &[1000; 5], false).unwrap();
-        [Operation::Statistics, Operation::Training].map(|kind| plan.of(kind).unwrap().holdout)
+        [Operation::Statistics, Operation::Training]
+            .map(|kind| plan.for_operation(kind).unwrap().holdout)
     };
     assert_eq!(held(&text()), [0.25, 0.25]);
     // Means and variances are no part of what is learned of labels.
@@ -38,9 +39,9 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
 /// Parameters may come from another job's state, which only that job's agencies have signed.
 #[test]
 fn no_parameter_makes_reading_a_forest_panic() {
-    let spec = JobSpec::from_toml(&text()).unwrap().settled(&[1000; 5]);
+    let spec = JobSpec::from_toml(&text()).unwrap().with_resolved_defaults(&[1000; 5]);
     let trees = spec.model.family().forest().unwrap();
-    let total = trees.total(1);
+    let total = trees.parameter_count(1);
     for value in [0.0, -1.0, 1e9, f32::MAX, f32::MIN, f32::INFINITY, f32::NAN, 0.5] {
         let mut parameters = vec![value; total];
         parameters[0] = trees.trees as f32;
@@ -50,8 +51,8 @@ fn no_parameter_makes_reading_a_forest_panic() {
             assert_eq!((splits.len(), leaves.len()), (trees.depth as usize, 1 << trees.depth));
             assert!(splits.iter().all(|split| split.column < trees.columns.len()));
         }
-        let growth = Growth::new(trees, &spec.data, &spec.training);
-        let _ = growth.go_on(&parameters, &mut vec![0.0; total]);
+        let growth = ForestGrower::new(trees, &spec.data, &spec.training);
+        let _ = growth.continue_from(&parameters, &mut vec![0.0; total]);
     }
     assert!(Forest::new(trees, 1, &vec![0.0; total - 1]).is_none());
     assert!(Forest::new(trees, 1, &vec![1e9; total]).is_none());

@@ -11,7 +11,7 @@ use crate::version::Version;
 
 fn asking() -> Job {
     let manifest = manifest(JOB);
-    let spec = JobSpec::question(query(), "d", &manifest.spec.agencies, 1e-6).unwrap();
+    let spec = JobSpec::from_query(query(), "d", &manifest.spec.agencies, 1e-6).unwrap();
     Job::new(Manifest { spec, ..manifest }).unwrap()
 }
 
@@ -29,7 +29,7 @@ fn a_question_is_one_round_and_every_attempt_is_paid_for() {
     let expected = Plan::expected(job.spec(), &[1000; 5], false).unwrap();
     let hash = |plan: &Plan| plan.params_hash(plan.main()).unwrap();
     assert_eq!(hash(&expected), hash(plan));
-    assert_eq!(Version::least_for(job.spec()), Version::ASKING);
+    assert_eq!(Version::minimum_for(job.spec()), Version::WITH_QUERIES);
 }
 
 #[test]

@@ -12,10 +12,10 @@ use crate::model::state::ModelState;
 use crate::model::state::encoding::{hasher, write_floats};
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, PlanError};
-use crate::release::{Reach, Round, training};
+use crate::release::{Round, StateAccess, training};
 
 /// Bytes that are read at a time to be hashed.
-const PIECE: usize = 4 * CHUNK_LANES;
+const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;
 
 /// A state of a job. Clones share its vectors.
 #[derive(Debug, Clone)]
@@ -71,7 +71,7 @@ impl SpooledState {
     ///
     /// # Errors
     /// From the scratch space.
-    pub fn whole(&self) -> io::Result<ModelState> {
+    pub fn load(&self) -> io::Result<ModelState> {
         let mut state = self.outline.clone();
         self.read(0..self.parameters, &mut state)?;
         if let Some(best) = state.evaluations.as_mut().and_then(|e| e.best.as_mut()) {
@@ -121,22 +121,22 @@ impl Job {
         summands: Summands,
         scratch: &Scratch,
     ) -> Result<SpooledState, StepError> {
-        let operation = self.next_for(&state.outline, sum.shape().length)?;
+        let operation = self.next_operation(&state.outline, sum.shape().length)?;
         let integers = || operation.from_lanes(&sum.unpack());
-        let reach = match operation.operation.reach(&self.plan) {
-            Reach::Coordinates if summands.kind == AttemptKind::Empty => Reach::Outline,
+        let reach = match operation.operation.state_access(&self.plan) {
+            StateAccess::Coordinates if summands.kind == AttemptKind::Empty => StateAccess::Outline,
             reach => reach,
         };
         let mut next = match reach {
-            Reach::Whole => {
-                let next = self.apply(&state.whole()?, &integers(), summands)?;
+            StateAccess::Whole => {
+                let next = self.apply(&state.load()?, &integers(), summands)?;
                 return Ok(self.spool(next, scratch));
             }
-            Reach::Outline => {
+            StateAccess::Outline => {
                 let outline = self.apply(&state.outline, &integers(), summands)?;
                 SpooledState { outline, ..state.clone() }
             }
-            Reach::Coordinates => {
+            StateAccess::Coordinates => {
                 let operation = &operation.for_attempt(summands.kind, summands.survivors);
                 self.train(state, (operation, sum), summands.survivors, scratch)?
             }
@@ -145,7 +145,7 @@ impl Job {
             next.best = next.vectors.first().cloned().unwrap_or_default();
         }
         next.completed = next.outline.completed;
-        next.hash = self.hash_of(&next.bytes())?;
+        next.hash = self.hash_state(&next.bytes())?;
         Ok(next)
     }
 
@@ -160,15 +160,16 @@ impl Job {
         let (plan, spec) = (&self.plan, self.spec());
         let round = Round { plan, spec, operation, state: &state.outline, sum: &[], survivors };
         let integers = || sum.pieces().map(|piece| operation.from_lanes(&piece));
-        let turned = training::turned(&round, integers().flatten());
+        let unrotated = training::unrotate(&round, integers().flatten());
         let spool = |_| scratch.spool(4 * state.parameters);
         let mut spools: Vec<Spool> = state.vectors.iter().map(spool).collect();
         let (mut piece, mut sums) = (state.outline.clone(), integers());
         for first in (0..state.parameters).step_by(CHUNK_LANES) {
             state.read(first..state.parameters.min(first + CHUNK_LANES), &mut piece)?;
             let sum = &sums.next().unwrap_or_default();
-            let turned = turned.as_ref().map(|turned| turned.get(first..).unwrap_or_default());
-            training::step(&Round { sum, ..round }, turned, &mut piece);
+            let unrotated =
+                unrotated.as_ref().map(|unrotated| unrotated.get(first..).unwrap_or_default());
+            training::step(&Round { sum, ..round }, unrotated, &mut piece);
             for (values, spool) in piece.vectors_mut().zip(&mut spools) {
                 write_floats(values, &mut |bytes| spool.push(bytes));
             }
@@ -181,11 +182,11 @@ impl Job {
         Ok(SpooledState { outline, vectors, ..state.clone() })
     }
 
-    fn hash_of(&self, state: &Blob) -> io::Result<Digest> {
+    fn hash_state(&self, state: &Blob) -> io::Result<Digest> {
         let (size, mut hasher) = (state.size(), hasher(&self.hash));
         hasher.long_part(size, |take| {
-            let mut piece = vec![0; size.min(PIECE)];
-            for first in (0..size).step_by(PIECE) {
+            let mut piece = vec![0; size.min(HASH_CHUNK_BYTES)];
+            for first in (0..size).step_by(HASH_CHUNK_BYTES) {
                 piece.truncate(size - first);
                 state.read(first, &mut piece)?;
                 take(&piece);

@@ -17,12 +17,12 @@ fn both_ways(text: &str) -> (ModelState, Vec<Operation>) {
             if operation.operation == Operation::Training { 1 } else { operation.scale() as i64 };
         let shift = if operation.operation == Operation::Training { 500 } else { 0 };
         let values: Vec<i64> = (0..operation.vector_len).map(|i| value(i) * unit - shift).collect();
-        let sum = PackedSum::of(operation.lanes(), &operation.to_lanes(&values));
+        let sum = PackedSum::from_lanes(operation.lanes(), &operation.to_lanes(&values));
         let is_empty = whole.completed == 2 && job.plan().pays_once(operation);
         let kind = if is_empty { AttemptKind::Empty } else { AttemptKind::Tolerant };
         let summands = Summands { kind, survivors: 4 };
         let next = job.apply_spooled(&spooled, &sum, summands, &scratch).unwrap();
-        assert!(spooled.whole().unwrap() == whole, "the state before it stays as it is");
+        assert!(spooled.load().unwrap() == whole, "the state before it stays as it is");
         whole = job.apply(&whole, &operation.from_lanes(&sum.unpack()), summands).unwrap();
         spooled = next;
         let bytes = whole.encode();
@@ -34,7 +34,7 @@ fn both_ways(text: &str) -> (ModelState, Vec<Operation>) {
         assert_eq!(job.spool(whole.clone(), &scratch).bytes(), spooled.bytes());
         kinds.push(operation.operation);
     }
-    let sum = PackedSum::of(job.plan().main().lanes(), &job.plan().main().to_lanes(&[1]));
+    let sum = PackedSum::from_lanes(job.plan().main().lanes(), &job.plan().main().to_lanes(&[1]));
     assert!(matches!(
         job.apply_spooled(&spooled, &sum, 4.into(), &scratch),
         Err(StepError::Plan(_))

@@ -20,7 +20,7 @@ pub struct StartError(pub String);
 
 /// A verified predecessor job.
 #[derive(Debug, Clone)]
-pub struct Origin {
+pub struct Predecessor {
     job: Job,
     /// Hash of the state that a quorum has signed.
     state: Digest,
@@ -40,30 +40,30 @@ impl Start {
     ///
     /// # Errors
     /// If no quorum of the job's roster has signed the certificate.
-    pub fn of(job: &Job, certificate: &[u8]) -> Result<Self, StartError> {
-        let certificate = certificate_of(job, certificate)?;
+    pub fn from_certificate(job: &Job, certificate: &[u8]) -> Result<Self, StartError> {
+        let certificate = verify_certificate(job, certificate)?;
         Ok(Self { job: job.hash().to_string(), state_hash: certificate.state_hash.to_string() })
     }
 }
 
-impl Origin {
+impl Predecessor {
     /// Verifies the canonical manifest and state certificate of the predecessor of job `new`.
     ///
     /// # Errors
     /// If it is another job than the named one, no quorum of its roster has signed the named state, or parameters
     /// would mean something else in the new job.
-    pub fn of(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
-        let said = |e: &dyn std::fmt::Display| StartError(e.to_string());
-        let start = new.start.as_ref().ok_or_else(|| said(&"the manifest names none"))?;
-        if JobHash::of(manifest).to_string() != start.job {
+    pub fn verify(new: &Manifest, manifest: &[u8], certificate: &[u8]) -> Result<Self, StartError> {
+        let to_error = |e: &dyn std::fmt::Display| StartError(e.to_string());
+        let start = new.start.as_ref().ok_or_else(|| to_error(&"the manifest names none"))?;
+        if JobHash::from_canonical(manifest).to_string() != start.job {
             return Err(StartError(format!("this is not the manifest of job {}", start.job)));
         }
-        let text = std::str::from_utf8(manifest).map_err(|e| said(&e))?;
-        let job = Job::from_canonical(text).map_err(|e| said(&e))?;
-        fits(job.manifest(), &new.spec)?;
-        let certificate = certificate_of(&job, certificate)?;
+        let text = std::str::from_utf8(manifest).map_err(|e| to_error(&e))?;
+        let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;
+        check_continuation(job.manifest(), &new.spec)?;
+        let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
-            return Err(said(&"its certificate is for a state other than the named one"));
+            return Err(to_error(&"its certificate is for a state other than the named one"));
         }
         Ok(Self { state: certificate.state_hash, job })
     }
@@ -101,38 +101,38 @@ impl Origin {
 ///
 /// # Errors
 /// Names the sections that do not fit.
-pub fn fits(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
+pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let old = &manifest.spec;
     if let Some(project) = old.project.as_ref().filter(|_| old.project != new.project) {
         return Err(StartError(format!("its model stays in its project {project}")));
     }
-    let (was, is) = (&old.data, &new.data);
+    let (previous, current) = (&old.data, &new.data);
     let sections = [
-        ("model", shape(&old.model) == shape(&new.model)),
-        ("data.label", was.label == is.label),
-        ("data.features", was.features == is.features),
-        ("data.text", was.text == is.text),
+        ("model", comparable_model(&old.model) == comparable_model(&new.model)),
+        ("data.label", previous.label == current.label),
+        ("data.features", previous.features == current.features),
+        ("data.text", previous.text == current.text),
         // The bounds are the same, so the mark of their origin cannot be dropped.
         (
             "data.bounds_from",
-            was.bounds_from.warning().is_none() || was.bounds_from == is.bounds_from,
+            previous.bounds_from.warning().is_none() || previous.bounds_from == current.bounds_from,
         ),
         ("training.personal", old.training.personal == new.training.personal),
     ];
     let other: Vec<&str> =
         sections.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect();
     if other.is_empty() {
-        has_room(old, new)?;
-        return measures_apart(manifest, new);
+        check_tree_capacity(old, new)?;
+        return check_holdout_subset(manifest, new);
     }
-    if let (["model"], Some(was), Some(is)) =
+    if let (["model"], Some(previous), Some(current)) =
         (other.as_slice(), old.model.family().forest(), new.model.family().forest())
-        && was.method != is.method
+        && previous.method != current.method
     {
         return Err(StartError(format!(
             "the trees of job {} were grown by another method: set model.method = {}, or submit this job as a new one",
             old.name,
-            serde_json::json!(was.method)
+            serde_json::json!(previous.method)
         )));
     }
     Err(StartError(format!(
@@ -144,33 +144,36 @@ pub fn fits(manifest: &Manifest, new: &JobSpec) -> Result<(), StartError> {
 }
 
 /// Checks that the new model has capacity for the old job's trees and its own.
-fn has_room(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
-    let (Some(was), Some(is)) = (old.model.family().forest(), new.model.family().forest()) else {
+fn check_tree_capacity(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
+    let (Some(previous), Some(current)) =
+        (old.model.family().forest(), new.model.family().forest())
+    else {
         return Ok(());
     };
-    let added = new.training.rounds.saturating_mul(is.trees_per_round);
-    let needed = was.trees.saturating_add(added);
-    if is.trees >= needed {
+    let added = new.training.rounds.saturating_mul(current.trees_per_round);
+    let needed = previous.trees.saturating_add(added);
+    if current.trees >= needed {
         return Ok(());
     }
     Err(StartError(format!(
         "the model of job {} may have {} trees, and this job adds {added}: set model.trees to {needed}",
-        old.name, was.trees
+        old.name, previous.trees
     )))
 }
 
 /// Checks that the new job holds out only records that the old one held out. A smaller holdout is a subset of a larger
 /// one if both are selected the same way: by person or, from version 2, by record content, which includes the record's
 /// groups.
-fn measures_apart(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
+fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let share = |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
-    let (was, is) = (&old.spec.data, &new.data);
+    let (previous, current) = (&old.spec.data, &new.data);
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records);
-    let alike = was.person_column == is.person_column && (is.person_column.is_some() || by_content);
-    let same_groups = is.person_column.is_some() || was.groups == is.groups;
+    let alike = previous.person_column == current.person_column
+        && (current.person_column.is_some() || by_content);
+    let same_groups = current.person_column.is_some() || previous.groups == current.groups;
     let held = if alike { share(&old.spec) } else { 0.0 };
-    let most = if same_groups { held } else { 0.0 };
-    if share(new) <= most {
+    let max_holdout = if same_groups { held } else { 0.0 };
+    if share(new) <= max_holdout {
         return Ok(());
     }
     let instead = match (held > 0.0, same_groups) {
@@ -186,7 +189,7 @@ fn measures_apart(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
 }
 
 /// Returns the model section without the settings that may differ between the two jobs.
-fn shape(model: &ModelSpec) -> Option<Value> {
+fn comparable_model(model: &ModelSpec) -> Option<Value> {
     let mut section = serde_json::to_value(model).ok()?;
     let fields = section.as_object_mut()?;
     // The microbatch size, the tree capacity, and the bins of the statistics round, which is not repeated.
@@ -196,7 +199,7 @@ fn shape(model: &ModelSpec) -> Option<Value> {
     Some(section)
 }
 
-fn certificate_of(job: &Job, bytes: &[u8]) -> Result<ResultQc, StartError> {
+fn verify_certificate(job: &Job, bytes: &[u8]) -> Result<ResultQc, StartError> {
     ResultQc::decode_verified(bytes, job.roster()).map_err(|e| StartError(e.to_string()))
 }
 
@@ -225,7 +228,7 @@ impl Job {
         let mut state = ModelState { normalisation, ..fresh };
         match &self.plan().growth {
             Some(growth) => {
-                growth.go_on(&parameters, &mut state.parameters).map_err(StartError)?;
+                growth.continue_from(&parameters, &mut state.parameters).map_err(StartError)?;
             }
             None => state.parameters = parameters,
         }

@@ -63,7 +63,7 @@ fn certified(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
 impl Old {
     /// Builds the manifest of a job that continues this one.
     fn next(&self, job: &str) -> Manifest {
-        let start = Some(Start::of(&self.job, &self.certificate).unwrap());
+        let start = Some(Start::from_certificate(&self.job, &self.certificate).unwrap());
         Manifest { start, nonce: "01".into(), ..manifest(job) }
     }
 
@@ -72,7 +72,7 @@ impl Old {
     }
 
     fn refused(&self, next: &Manifest) -> String {
-        Origin::of(next, self.bytes(), &self.certificate).unwrap_err().to_string()
+        Predecessor::verify(next, self.bytes(), &self.certificate).unwrap_err().to_string()
     }
 }
 
@@ -85,7 +85,7 @@ fn the_released_model_is_taken_over_and_everything_else_begins_afresh() {
         .replace("rounds = 10", "rounds = 4\noptimiser = \"adam\"")
         .replace("epsilon = 2.0", "epsilon = 1.5");
     let next = Job::new(old.next(&job)).unwrap();
-    let origin = Origin::of(next.manifest(), old.bytes(), &old.certificate).unwrap();
+    let origin = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
     assert_eq!(origin.job().hash(), old.job.hash());
     let state = old.state.encode();
     assert_eq!(origin.job().state_bytes(), (state.len(), state.len()));
@@ -112,7 +112,7 @@ fn the_best_evaluation_is_gone_on_from_where_the_old_job_keeps_it() {
     });
     old.certificate = certified(&old.job, &old.state, &identities(1));
     let next = Job::new(old.next(&evaluated)).unwrap();
-    let origin = Origin::of(next.manifest(), old.bytes(), &old.certificate).unwrap();
+    let origin = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
     let first = next.first_state(Some(origin.model(&old.state.encode()).unwrap())).unwrap();
     assert_eq!(first.parameters, best);
     assert_eq!(first.evaluations, Some(Evaluations::default()), "its own evaluations are to come");
@@ -124,7 +124,7 @@ fn there_is_no_statistics_round_and_nothing_is_paid_for_one() {
     let (fresh, next) = (manifest(&job), old(JOB).next(&job));
     let [fresh, next] = [fresh, next].map(|manifest| Job::new(manifest).unwrap().plan().clone());
     assert_eq!((fresh.rounds, next.rounds), (11, 10));
-    assert!(next.of(Operation::Statistics).is_none() && next.numeric_features == 1);
+    assert!(next.for_operation(Operation::Statistics).is_none() && next.numeric_features == 1);
     assert_eq!(next.operation(0).unwrap().operation, Operation::Training);
     assert_eq!(next.privacy.as_ref().unwrap().release("statistics"), None);
     let epsilon = |plan: &Plan| plan.epsilon().unwrap().unwrap().epsilon;
@@ -146,7 +146,7 @@ fn what_would_give_parameters_another_meaning_is_refused_by_its_section() {
     }
     let mut personal = old.next(JOB);
     personal.spec.training.personal = vec!["layers.1".into()];
-    let error = fits(old.job.manifest(), &personal.spec).unwrap_err();
+    let error = check_continuation(old.job.manifest(), &personal.spec).unwrap_err();
     assert!(error.0.contains("training.personal"));
     // The microbatch size does not affect compatibility.
     let text = include_str!("../../../../../simulations/scenarios/babble-job.toml");
@@ -154,7 +154,7 @@ fn what_would_give_parameters_another_meaning_is_refused_by_its_section() {
     let [one, other] = specs.map(|text| JobSpec::from_toml(&text).unwrap());
     assert_ne!(one.model, other.model);
     let one = Manifest { spec: one, ..old.job.manifest().clone() };
-    assert_eq!(fits(&one, &other), Ok(()));
+    assert_eq!(check_continuation(&one, &other), Ok(()));
 }
 
 #[test]
@@ -166,26 +166,30 @@ fn no_record_measures_the_new_job_that_the_old_one_trained_on() {
     let error = some.refused(&some.next(&holding("0.5")));
     assert!(error.contains("evaluation.holdout to 0.2 at most"), "{error}");
     let next = some.next(&holding("0.2")).spec;
-    assert_eq!(fits(some.job.manifest(), &next), Ok(()));
+    assert_eq!(check_continuation(some.job.manifest(), &next), Ok(()));
     // The held-out set differs when identical records, or a person's records, are kept together.
     let first = Manifest { version: 1, ..some.job.manifest().clone() };
-    assert!(fits(&first, &next).is_err());
+    assert!(check_continuation(&first, &next).is_err());
     let mut persons = next.clone();
     persons.data.person_column = Some("who".into());
-    assert!(fits(some.job.manifest(), &persons).is_err());
+    assert!(check_continuation(some.job.manifest(), &persons).is_err());
     let first = Manifest { spec: persons.clone(), ..first };
-    assert_eq!(fits(&first, &persons), Ok(()), "persons are chosen alike in every version");
+    assert_eq!(
+        check_continuation(&first, &persons),
+        Ok(()),
+        "persons are chosen alike in every version"
+    );
     // A record's group is part of its content, but not of its person identifier.
     let values = vec!["f".into(), "m".into()];
     let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
     let mut fair = next.clone();
     fair.data.groups.clone_from(&groups);
-    let error = fits(some.job.manifest(), &fair).unwrap_err().to_string();
+    let error = check_continuation(some.job.manifest(), &fair).unwrap_err().to_string();
     assert!(error.contains("copy its data.groups"), "{error}");
     let compares = Manifest { spec: fair.clone(), ..some.job.manifest().clone() };
-    assert_eq!(fits(&compares, &fair), Ok(()));
+    assert_eq!(check_continuation(&compares, &fair), Ok(()));
     persons.data.groups = groups;
-    assert_eq!(fits(&first, &persons), Ok(()));
+    assert_eq!(check_continuation(&first, &persons), Ok(()));
 }
 
 /// A record's groups are part of the content that determines whether it is held out.
@@ -201,7 +205,7 @@ fn other_groups_of_people_are_other_records_held_out() {
     let (one, other) = (groups(["f", "m"]), groups(["m", "f"]));
     let said = |was: &JobSpec, is: &JobSpec| {
         let manifest = Manifest { spec: was.clone(), ..some.job.manifest().clone() };
-        fits(&manifest, is).map_err(|error| error.0)
+        check_continuation(&manifest, is).map_err(|error| error.0)
     };
     for (was, is) in [(some.job.spec(), &one), (&one, &other), (&one, some.job.spec())] {
         let error = said(was, is).unwrap_err();
@@ -223,21 +227,22 @@ fn another_job_state_or_quorum_is_refused() {
     let fresh = manifest(JOB);
     assert!(old.refused(&fresh).contains("names none"));
     let other = self::old(&JOB.replace("rounds = 10", "rounds = 11"));
-    let error = Origin::of(&next, other.bytes(), &other.certificate).unwrap_err().to_string();
+    let error =
+        Predecessor::verify(&next, other.bytes(), &other.certificate).unwrap_err().to_string();
     assert!(error.contains("not the manifest of job"), "{error}");
     // A different state of the same job, also validly signed.
     let mut later = old.state.clone();
     later.completed += 1;
     let certificate = certified(&old.job, &later, &identities(1));
-    let error = Origin::of(&next, old.bytes(), &certificate).unwrap_err().to_string();
+    let error = Predecessor::verify(&next, old.bytes(), &certificate).unwrap_err().to_string();
     assert!(error.contains("a state other than"), "{error}");
     // The correct state, signed with the wrong keys.
     let certificate = certified(&old.job, &old.state, &identities(21));
-    let error = Origin::of(&next, old.bytes(), &certificate).unwrap_err().to_string();
+    let error = Predecessor::verify(&next, old.bytes(), &certificate).unwrap_err().to_string();
     assert!(error.contains("forged"), "{error}");
-    assert!(Origin::of(&next, old.bytes(), &[]).is_err());
+    assert!(Predecessor::verify(&next, old.bytes(), &[]).is_err());
 
-    let origin = Origin::of(&next, old.bytes(), &old.certificate).unwrap();
+    let origin = Predecessor::verify(&next, old.bytes(), &old.certificate).unwrap();
     let error = origin.model(&later.encode()).unwrap_err().to_string();
     assert!(error.contains("not its certified state"), "{error}");
     assert!(origin.model(&old.state.encode()[1..]).is_err());
@@ -246,7 +251,7 @@ fn another_job_state_or_quorum_is_refused() {
 #[test]
 fn a_state_is_read_with_its_own_certificate_alone() {
     let old = old(JOB);
-    let read = |state: &ModelState| old.job.certified(&state.encode(), &old.certificate);
+    let read = |state: &ModelState| old.job.read_certified_state(&state.encode(), &old.certificate);
     assert_eq!(read(&old.state).unwrap().0, old.state);
     let refused = |change: fn(&mut ModelState)| {
         let mut state = old.state.clone();
@@ -265,7 +270,7 @@ fn a_certified_model_that_no_rounds_can_lead_to_is_refused() {
         change(&mut wild.state);
         wild.certificate = certified(&wild.job, &wild.state, &identities(1));
         let next = wild.next(JOB);
-        let origin = Origin::of(&next, wild.bytes(), &wild.certificate).unwrap();
+        let origin = Predecessor::verify(&next, wild.bytes(), &wild.certificate).unwrap();
         origin.model(&wild.state.encode()).unwrap_err().to_string()
     };
     assert!(refused(|state| state.parameters[1] = f32::INFINITY).contains("not finite"));

@@ -11,7 +11,7 @@ use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums};
 use crate::manifest::JobHash;
 
 /// Floats converted per chunk, few enough to stay in the cache.
-const PIECE: usize = 64 * 1024;
+const CHUNK_FLOATS: usize = 64 * 1024;
 
 impl ModelState {
     /// Hash over everything a next round depends on. It covers the job: a certificate of one job is
@@ -97,8 +97,8 @@ pub(crate) fn hasher(job: &JobHash) -> Hasher {
 
 /// Passes the little-endian bytes of `values` to the callback in chunks.
 pub(crate) fn write_floats(values: &[f32], take: &mut dyn FnMut(&[u8])) {
-    let mut bytes = vec![[0; 4]; values.len().min(PIECE)];
-    for values in values.chunks(PIECE) {
+    let mut bytes = vec![[0; 4]; values.len().min(CHUNK_FLOATS)];
+    for values in values.chunks(CHUNK_FLOATS) {
         bytes.truncate(values.len());
         for (to, value) in bytes.iter_mut().zip(values) {
             *to = value.to_le_bytes();

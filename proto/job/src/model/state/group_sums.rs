@@ -30,7 +30,7 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], planned: &[usize]) -> Option<(Vec<Vec<
 }
 
 /// Returns the maximum encoded size of sums with these lengths.
-pub(crate) fn most_bytes(planned: &[usize]) -> usize {
+pub(crate) fn max_bytes(planned: &[usize]) -> usize {
     TAG.len() + 4 + planned.iter().sum::<usize>() * 8
 }
 
@@ -50,7 +50,7 @@ mod tests {
             let mut bytes = Vec::new();
             encode_into(&sums, &mut bytes);
             let length = bytes.len();
-            prop_assert!(length <= most_bytes(&planned));
+            prop_assert!(length <= max_bytes(&planned));
             bytes.extend(&behind);
             prop_assert_eq!(decode(&bytes, &planned), Some((sums.clone(), &behind[..])));
             prop_assert_eq!(decode(&bytes, &[]), None);

@@ -75,29 +75,29 @@ struct Moments {
     mean: f64,
     variance: f64,
     /// The smallest variance that is distinguishable from zero.
-    least: f64,
+    min_variance: f64,
 }
 
 /// Minimum variance without noise: cells are f32, whose last bit next to 1 is 6e-8.
-const LEAST_VARIANCE: f64 = 1e-13;
+const MIN_VARIANCE: f64 = 1e-13;
 
 impl Moments {
     /// Estimates the moments. To first order, noise s per sum gives the variance `q / n - (t / n)^2` a standard error
     /// of `s / n sqrt(1 + 4 m^2 + (v - m^2)^2)`. The variance floor is twice that.
-    fn of(moments: &[f64], noise: Noise) -> Self {
+    fn from_sums(moments: &[f64], noise: Noise) -> Self {
         let count = moments[0].max(1.0);
         let mean = (moments[1] / count).clamp(-1.0, 1.0);
         let square = mean * mean;
         let variance = moments[2] / count - square;
-        let least = match noise {
+        let min_variance = match noise {
             Noise::AsInVersion1 => 1e-4,
             Noise::InSums(noise) => {
                 let third = variance.clamp(0.0, 1.0) - square;
                 let within = noise / count * (1.0 + 4.0 * square + third * third).sqrt();
-                (2.0 * within).clamp(LEAST_VARIANCE, 1.0)
+                (2.0 * within).clamp(MIN_VARIANCE, 1.0)
             }
         };
-        Self { mean, variance, least }
+        Self { mean, variance, min_variance }
     }
 }
 
@@ -112,9 +112,9 @@ impl Normalisation {
     pub fn from_sums(sums: &[f64], noise: Noise) -> Self {
         let (mut mean, mut inverse_sd) = (Vec::new(), Vec::new());
         for moments in sums.chunks_exact(3) {
-            let Moments { mean: m, variance, least } = Moments::of(moments, noise);
+            let Moments { mean: m, variance, min_variance } = Moments::from_sums(moments, noise);
             mean.push(m as f32);
-            inverse_sd.push((1.0 / variance.clamp(least, 1.0).sqrt()) as f32);
+            inverse_sd.push((1.0 / variance.clamp(min_variance, 1.0).sqrt()) as f32);
         }
         Self { mean, inverse_sd }
     }
@@ -122,17 +122,17 @@ impl Normalisation {
     /// Whether the values are in the range that [`Normalisation::from_sums`] can produce in any version, which includes
     /// the identity.
     pub(crate) fn is_possible(&self) -> bool {
-        let steepest = (1.0 / LEAST_VARIANCE.sqrt()) as f32;
+        let max_scale = (1.0 / MIN_VARIANCE.sqrt()) as f32;
         self.mean.iter().all(|mean| (-1.0..=1.0).contains(mean))
-            && self.inverse_sd.iter().all(|scale| (1.0..=steepest).contains(scale))
+            && self.inverse_sd.iter().all(|scale| (1.0..=max_scale).contains(scale))
     }
 
     /// Returns the indices of features whose variance is indistinguishable from zero, each with the floor that
     /// [`Normalisation::from_sums`] uses instead.
-    pub(crate) fn hidden(sums: &[f64], noise: Noise) -> Vec<(usize, f64)> {
-        let moments = sums.chunks_exact(3).map(|moments| Moments::of(moments, noise));
-        let hidden = moments.enumerate().filter(|(_, m)| m.variance <= m.least);
-        hidden.map(|(feature, m)| (feature, m.least)).collect()
+    pub(crate) fn features_below_noise(sums: &[f64], noise: Noise) -> Vec<(usize, f64)> {
+        let moments = sums.chunks_exact(3).map(|moments| Moments::from_sums(moments, noise));
+        let hidden = moments.enumerate().filter(|(_, m)| m.variance <= m.min_variance);
+        hidden.map(|(feature, m)| (feature, m.min_variance)).collect()
     }
 }
 
@@ -324,7 +324,8 @@ mod tests {
     use crate::spec::ModelSpec;
 
     fn state() -> ModelState {
-        let layout = ParameterLayout::of(&ModelSpec::Mlp(family::Mlp { hidden: vec![3] }), 2, 1);
+        let layout =
+            ParameterLayout::from_model(&ModelSpec::Mlp(family::Mlp { hidden: vec![3] }), 2, 1);
         ModelState::initial(&layout, 2, 1)
     }
 
@@ -527,7 +528,11 @@ mod tests {
             let (sums, noise) = (cells.fold([0.0; 3], add), Noise::InSums(noise));
             let found = Normalisation::from_sums(&sums, noise);
             assert!(found.is_possible(), "{width}");
-            assert_eq!(Normalisation::hidden(&sums, noise).len(), usize::from(lost), "{width}");
+            assert_eq!(
+                Normalisation::features_below_noise(&sums, noise).len(),
+                usize::from(lost),
+                "{width}"
+            );
             let spread = 1.25_f64.sqrt() * 2.0 / width * f64::from(found.inverse_sd[0]);
             assert!(
                 if lost { spread < 0.5 } else { (spread - 1.0).abs() < 0.01 },

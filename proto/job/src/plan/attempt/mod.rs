@@ -51,7 +51,9 @@ impl OperationPlan {
         let Some(release) = self.release() else { return self.clone() };
         let survivors = match kind {
             AttemptKind::WholeCohort => u16::try_from(cohort).unwrap_or(u16::MAX),
-            AttemptKind::Tolerant | AttemptKind::Empty => release.parameters.fewest_survivors(),
+            AttemptKind::Tolerant | AttemptKind::Empty => {
+                release.parameters.lowest_survivor_count()
+            }
         };
         Self { mechanism: Mechanism::Private(release.for_survivors(survivors)), ..self.clone() }
     }
@@ -79,7 +81,7 @@ impl Plan {
     /// Whether at most one attempt of this round is charged, so that its failure leaves the round empty.
     #[must_use]
     pub fn pays_once(&self, operation: &OperationPlan) -> bool {
-        operation.operation.trains() && self.max_empty_rounds > 0
+        operation.operation.is_training() && self.max_empty_rounds > 0
     }
 
     /// Whether a round may be attempted in this way with a cohort of this size.
@@ -143,12 +145,12 @@ impl Plan {
 /// of its rounds expects so many failures that little of its training would be left.
 pub(crate) fn max_empty_rounds(spec: &JobSpec, version: Version) -> u32 {
     let (settings, rounds) = (&spec.secure_aggregation, spec.training.rounds);
-    let usual = SecureAggregationSpec::default().spare_attempts;
+    let default = SecureAggregationSpec::default().spare_attempts;
     let is_reserved = !version.adapts_attempts()
         || !spec.privacy.mode.is_private()
         || settings.reserve_spare_attempts
         || rounds < MIN_ROUNDS
-        || settings.spare_attempts > usual.max(rounds / 2);
+        || settings.spare_attempts > default.max(rounds / 2);
     if is_reserved { 0 } else { settings.spare_attempts.min(rounds - 1) }
 }
 

@@ -67,7 +67,7 @@ fn each_kind_and_cohort_has_a_hash_of_its_own_and_nodes_recognise_it() {
 fn older_versions_and_other_rounds_allow_only_what_they_have_paid_for() {
     let allowed = |plan: &Plan, kind: Operation| {
         [AttemptKind::WholeCohort, AttemptKind::Empty]
-            .map(|attempt| plan.attempt(plan.of(kind).unwrap(), attempt, 5).is_ok())
+            .map(|attempt| plan.attempt(plan.for_operation(kind).unwrap(), attempt, 5).is_ok())
     };
     let evaluated = plan(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n"));
     assert_eq!(allowed(&evaluated, Operation::Training), [true, true]);

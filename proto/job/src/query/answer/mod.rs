@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 use tributary_dp::{Grid, Release};
 
 use super::QuerySpec;
-use super::draws::{DRAWS, Draws, ends};
+use super::draws::{DRAWS, Draws, percentile_interval};
 use super::filter::{Comparison, Truth};
-use super::formula::{Compiled, Count, Formula, Sums};
+use super::formula::{CompiledFormula, Count, Formula, Sums};
 use super::key::Label;
 use super::tally::{Layout, Measure};
 use crate::spec::SpecError;
 
 /// Minimum number of rows for a group to be shown separately.
-const LEAST_ROWS: f64 = 10.0;
+const MIN_ROWS: f64 = 10.0;
 
 /// Minimum size of a shown count, in standard deviations of its noise.
-const LEAST_DEVIATIONS: f64 = 3.0;
+const MIN_DEVIATIONS: f64 = 3.0;
 
 /// Standard deviations by which a suppressed count may exceed the threshold, with 97.5 % confidence.
 const HIDDEN_DEVIATIONS: f64 = 2.0;
@@ -132,7 +132,7 @@ pub struct Figure {
 
 impl Accuracy {
     /// Returns the accuracy of a release summed over `survivors` agencies.
-    pub fn of(release: &Release, survivors: usize) -> Self {
+    pub fn from_release(release: &Release, survivors: usize) -> Self {
         let deviation = release.sigma_local * (survivors as f64).sqrt() / release.scale;
         Self { steps: release.scale, deviation }
     }
@@ -149,13 +149,13 @@ impl Accuracy {
 
     /// Returns the noise standard deviation of a row count over `groups` merged groups.
     fn noise(&self, count: &Count, groups: usize) -> f64 {
-        self.deviation * count.spread() * (groups as f64).sqrt()
+        self.deviation * count.noise_factor() * (groups as f64).sqrt()
     }
 }
 
 /// Returns the smallest row count that is shown at this noise level.
-fn least(noise: f64) -> f64 {
-    if noise > 0.0 { (LEAST_DEVIATIONS * noise).max(LEAST_ROWS) } else { 0.0 }
+fn suppression_threshold(noise: f64) -> f64 {
+    if noise > 0.0 { (MIN_DEVIATIONS * noise).max(MIN_ROWS) } else { 0.0 }
 }
 
 /// Bounds the likely maximum noise over n groups, in standard deviations: `sqrt(2 ln n)`, with the logarithm bounded by
@@ -203,7 +203,11 @@ impl QuerySpec {
     ///
     /// # Errors
     /// As [`QuerySpec::answer`].
-    pub fn expected(&self, rows: f64, accuracy: Accuracy) -> Result<Vec<Option<f64>>, SpecError> {
+    pub fn expected_margins(
+        &self,
+        rows: f64,
+        accuracy: Accuracy,
+    ) -> Result<Vec<Option<f64>>, SpecError> {
         let sheet = AnswerRows::new(self, accuracy)?;
         let mut sums = vec![0.0; sheet.layout.width];
         for (tally, place) in self.tables.iter().zip(&sheet.layout.tables) {
@@ -241,7 +245,7 @@ impl<'a> AnswerRows<'a> {
         let layout = spec.layout().ok_or_else(|| SpecError::new("tables", "nothing is summed"))?;
         let mut rounded = vec![None; layout.width];
         for (table, tally) in (0..).zip(&spec.tables) {
-            let Some(sums) = Sums::of(spec, &layout, table) else { continue };
+            let Some(sums) = Sums::new(spec, &layout, table) else { continue };
             for measure in tally.measures() {
                 let Measure::Product(columns, powers) = measure else { continue };
                 let of_rows = sums.at(Measure::Rows);
@@ -283,15 +287,15 @@ impl<'a> AnswerRows<'a> {
     fn groups(&self, total: &[i64]) -> Result<(Vec<Group>, Option<Group>), SpecError> {
         let size = self.size()?;
         let noise = self.accuracy.noise(&size, 1);
-        let least = least(noise).max(largest_noise(self.layout.groups) * noise);
+        let threshold = suppression_threshold(noise).max(largest_noise(self.layout.groups) * noise);
         let mut shown = Vec::new();
         let labels = vec![Label::Others; self.spec.groups.len()];
         let mut others = Group { labels, sums: vec![0.0; self.layout.width], merged: 0 };
         for (number, sums) in total.chunks_exact(self.layout.width).enumerate() {
             let sums = sums.iter().map(|sum| *sum as f64 / self.accuracy.steps).collect();
             let group = Group { labels: self.labels(number), sums, merged: 1 };
-            let rows = size.of(&group.sums);
-            let large = rows > 0.0 && rows >= least;
+            let rows = size.evaluate(&group.sums);
+            let large = rows > 0.0 && rows >= threshold;
             if self.spec.groups.is_empty() || (large && !group.labels.contains(&Label::Others)) {
                 shown.push(group);
                 continue;
@@ -299,17 +303,17 @@ impl<'a> AnswerRows<'a> {
             others.merged += 1;
             others.sums.iter_mut().zip(&group.sums).for_each(|(all, sum)| *all += sum);
         }
-        let any =
-            others.merged > 0 && (self.accuracy.deviation > 0.0 || size.of(&others.sums) > 0.0);
+        let any = others.merged > 0
+            && (self.accuracy.deviation > 0.0 || size.evaluate(&others.sums) > 0.0);
         Ok((shown, any.then_some(others)))
     }
 
     /// Returns the least noisy row count among the tables without a filter.
     fn size(&self) -> Result<Count, SpecError> {
-        let rows_of = |table: u32| Sums::of(self.spec, &self.layout, table)?.rows();
+        let rows_of = |table: u32| Sums::new(self.spec, &self.layout, table)?.rows();
         let all = (0..).zip(&self.spec.tables).filter(|(_, tally)| tally.filter.is_none());
         let known = all.filter_map(|(table, _)| rows_of(table));
-        let best = known.min_by(|a, b| a.spread().total_cmp(&b.spread()));
+        let best = known.min_by(|a, b| a.noise_factor().total_cmp(&b.noise_factor()));
         best.or_else(|| rows_of(0)).ok_or_else(|| SpecError::new("tables", "no rows are counted"))
     }
 
@@ -326,7 +330,7 @@ impl<'a> AnswerRows<'a> {
         labels
     }
 
-    fn compile(&self, formula: &Formula) -> Result<Compiled<'a>, SpecError> {
+    fn compile(&self, formula: &Formula) -> Result<CompiledFormula<'a>, SpecError> {
         let compiled = formula.compile(self.spec, &self.layout);
         compiled.ok_or_else(|| SpecError::new("answer", "reads a sum that no table has"))
     }
@@ -334,18 +338,18 @@ impl<'a> AnswerRows<'a> {
     /// A formula's value without its interval; missing if it rests on too few rows.
     fn value(&self, formula: &Formula, group: &Group) -> Option<f64> {
         let compiled = self.compile(formula).ok()?;
-        let few = self.few(&compiled, group).is_some();
-        compiled.value(&group.sums, &group.labels).filter(|_| !few)
+        let is_suppressed = self.suppression_bound(&compiled, group).is_some();
+        compiled.value(&group.sums, &group.labels).filter(|_| !is_suppressed)
     }
 
     /// If a count that the formula depends on is suppressed, returns an upper bound for it. The bound is independent of
     /// the count.
-    fn few(&self, compiled: &Compiled<'_>, group: &Group) -> Option<f64> {
+    fn suppression_bound(&self, compiled: &CompiledFormula<'_>, group: &Group) -> Option<f64> {
         let counts = compiled.counts().into_iter();
         let small = counts.filter_map(|count| {
             let noise = self.accuracy.noise(&count, group.merged);
-            let below = least(noise) + HIDDEN_DEVIATIONS * noise;
-            (count.of(&group.sums) < least(noise)).then_some(below)
+            let below = suppression_threshold(noise) + HIDDEN_DEVIATIONS * noise;
+            (count.evaluate(&group.sums) < suppression_threshold(noise)).then_some(below)
         });
         small.reduce(f64::max)
     }
@@ -357,11 +361,13 @@ impl<'a> AnswerRows<'a> {
             Having::Not(part) => !self.holds(part, group),
             Having::Compare { left, is, right } => {
                 match (self.value(left, group), self.value(right, group)) {
-                    (Some(left), Some(right)) => Truth::of(is.holds(left, right)),
+                    (Some(left), Some(right)) => Truth::from_bool(is.holds(left, right)),
                     _ => Truth::Unknown,
                 }
             }
-            Having::Missing(formula) => Truth::of(self.label(formula, group) == Label::Missing),
+            Having::Missing(formula) => {
+                Truth::from_bool(self.label(formula, group) == Label::Missing)
+            }
         }
     }
 
@@ -393,32 +399,32 @@ impl<'a> AnswerRows<'a> {
     /// The values of a group, with their intervals.
     fn row(&self, group: &Group, draws: &mut Draws) -> Result<Vec<AnswerValue>, SpecError> {
         let noisy = self.accuracy.deviation > 0.0;
-        let drawn = if noisy { self.drawn(group, draws) } else { Vec::new() };
+        let replicates = if noisy { self.replicates(group, draws) } else { Vec::new() };
         let columns = self.spec.answer.columns.iter();
-        columns.map(|output| self.shown(&output.formula, group, &drawn)).collect()
+        columns.map(|output| self.output_value(&output.formula, group, &replicates)).collect()
     }
 
-    fn shown(
+    fn output_value(
         &self,
         formula: &Formula,
         group: &Group,
-        drawn: &[Vec<f64>],
+        replicates: &[Vec<f64>],
     ) -> Result<AnswerValue, SpecError> {
         if let Formula::Group(key) = formula {
             let label = group.labels.get(*key as usize).cloned();
             return Ok(AnswerValue::Group(label.unwrap_or(Label::Missing)));
         }
         let compiled = self.compile(formula)?;
-        let is_count = matches!(compiled, Compiled::Count(_));
-        if let Some(below) = self.few(&compiled, group) {
+        let is_count = matches!(compiled, CompiledFormula::Count(_));
+        if let Some(below) = self.suppression_bound(&compiled, group) {
             let within = is_count.then_some((0.0, below.ceil()));
             return Ok(AnswerValue::Figure(Figure { value: None, within }));
         }
         let value = compiled.value(&group.sums, &group.labels);
-        let others = drawn.iter().filter_map(|sums| compiled.value(sums, &group.labels));
-        let within = value.and_then(|_| ends(others.collect()));
+        let others = replicates.iter().filter_map(|sums| compiled.value(sums, &group.labels));
+        let within = value.and_then(|_| percentile_interval(others.collect()));
         // A value dominated by noise has no interval and is suppressed.
-        let value = value.filter(|_| within.is_some() || drawn.is_empty());
+        let value = value.filter(|_| within.is_some() || replicates.is_empty());
         if !is_count {
             return Ok(AnswerValue::Figure(Figure { value, within }));
         }
@@ -429,7 +435,7 @@ impl<'a> AnswerRows<'a> {
 
     /// Returns simulated replicates of the group's sums. Each is followed by a random band end per table, because a
     /// quantile's position within its band is unknown: values are often round numbers or 0.
-    fn drawn(&self, group: &Group, draws: &mut Draws) -> Vec<Vec<f64>> {
+    fn replicates(&self, group: &Group, draws: &mut Draws) -> Vec<Vec<f64>> {
         let Accuracy { steps, deviation } = self.accuracy;
         let noise = deviation * deviation * group.merged as f64;
         let mut drawn = vec![group.sums.clone(); DRAWS];

@@ -181,16 +181,16 @@ fn other_sums_are_refused() {
 
 #[test]
 fn the_expected_width_is_that_of_the_noise() {
-    let widths = spec().expected(10_000.0, noisy(20.0)).unwrap();
+    let widths = spec().expected_margins(10_000.0, noisy(20.0)).unwrap();
     let (count, mean) = (widths[0].unwrap(), widths[1].unwrap());
     assert!((count - 1.96 * 20.0).abs() < 1.5, "{count}");
     // Half of the bounds' width, over the rows.
     assert!((mean / (5.0 * 1.96 * 20.0 / 10_000.0) - 1.0).abs() < 0.05, "{mean}");
-    let few = spec().expected(10.0, noisy(20.0)).unwrap();
+    let few = spec().expected_margins(10.0, noisy(20.0)).unwrap();
     assert!(few.iter().all(Option::is_none), "{few:?}");
     // Coarse rounding also widens the interval.
     let coarse = Accuracy { steps: 1.0, deviation: 20.0 };
-    let rounded = spec().expected(1e6, coarse).unwrap()[1].unwrap();
+    let rounded = spec().expected_margins(1e6, coarse).unwrap()[1].unwrap();
     let both = (400.0_f64 + 1e6 / 4.0).sqrt();
     assert!((rounded / (5.0 * 1.96 * both / 1e6) - 1.0).abs() < 0.05, "{rounded}");
 }
@@ -231,7 +231,7 @@ fn intervals_hold_as_often_as_they_say() {
     let clean: Vec<i64> = sums.iter().map(|sum| (sum * release.scale) as i64).collect();
     let exact = spec.answer(&clean, Accuracy { steps: release.scale, deviation: 0.0 }).unwrap();
     let truth: Vec<f64> = exact.rows[0].iter().map(|shown| figure(shown).value.unwrap()).collect();
-    let (sampler, accuracy) = (release.sampler().unwrap(), Accuracy::of(&release, 10));
+    let (sampler, accuracy) = (release.sampler().unwrap(), Accuracy::from_release(&release, 10));
     let mut rng = SecretRng::danger_deterministic([42; 32]);
     let (trials, mut held) = (1000, vec![0; truth.len()]);
     for _ in 0..trials {

@@ -120,7 +120,7 @@ pub enum Operator {
 
 /// A formula with its sums resolved to vector indices.
 #[derive(Debug)]
-pub(super) enum Compiled<'a> {
+pub(super) enum CompiledFormula<'a> {
     Number(f64),
     Group(usize),
     Count(Count),
@@ -130,9 +130,9 @@ pub(super) enum Compiled<'a> {
     Correlation { n: Count, x: Axis, y: Axis, product: usize },
     Slope { n: Count, x: Axis, y: Axis, product: usize },
     Weighted { n: Count, x: Axis, weight: Axis, product: usize, is_mean: bool },
-    Quantile { counts: Count, of: &'a Key, at: f64, shift: usize, bounds: (f64, f64) },
-    Root(Box<Compiled<'a>>),
-    Combined(Box<Compiled<'a>>, Operator, Box<Compiled<'a>>),
+    Quantile { counts: Count, key: &'a Key, at: f64, shift: usize, bounds: (f64, f64) },
+    Root(Box<CompiledFormula<'a>>),
+    Combined(Box<CompiledFormula<'a>>, Operator, Box<CompiledFormula<'a>>),
 }
 
 /// A row count: the `cells` sums starting at `from`, optionally plus one sum and minus another.
@@ -157,14 +157,14 @@ pub(super) struct Axis {
 }
 
 impl Count {
-    pub(super) fn of(&self, sums: &[f64]) -> f64 {
+    pub(super) fn evaluate(&self, sums: &[f64]) -> f64 {
         let at = |place: Option<usize>| place.map_or(0.0, |at| get(sums, at));
         let cells = sums.get(self.from..self.from + self.cells).unwrap_or_default();
         (cells.iter().sum::<f64>() + at(self.plus) - at(self.minus)) / self.weight
     }
 
     /// Returns the count's noise standard deviation relative to that of one sum.
-    pub(super) fn spread(&self) -> f64 {
+    pub(super) fn noise_factor(&self) -> f64 {
         let others = usize::from(self.plus.is_some()) + usize::from(self.minus.is_some());
         ((self.cells + others) as f64).sqrt() / self.weight
     }
@@ -186,7 +186,7 @@ fn get(sums: &[f64], at: usize) -> f64 {
     sums.get(at).copied().unwrap_or_default()
 }
 
-impl Compiled<'_> {
+impl CompiledFormula<'_> {
     /// Evaluates the formula for a group; `None` is NULL. The sums may be followed by -1 or 1 per table, which moves a
     /// quantile to that end of its band.
     pub(super) fn value(&self, sums: &[f64], labels: &[Label]) -> Option<f64> {
@@ -196,34 +196,34 @@ impl Compiled<'_> {
                 Some(Label::Number(number)) => Some(*number),
                 _ => None,
             },
-            Self::Count(count) => Some(count.of(sums).max(0.0)),
+            Self::Count(count) => Some(count.evaluate(sums).max(0.0)),
             Self::Sum(n, x) => {
-                let n = positive(n.of(sums))?;
+                let n = positive(n.evaluate(sums))?;
                 Some(x.middle * n + x.half * get(sums, x.sum))
             }
             Self::Mean(n, x) => {
-                let n = positive(n.of(sums))?;
+                let n = positive(n.evaluate(sums))?;
                 Some(x.middle + x.half * x.mean(sums, n))
             }
             Self::Variance { n, x, sample } => {
-                let n = positive(n.of(sums))?;
+                let n = positive(n.evaluate(sums))?;
                 let factor = if *sample { n / positive(n - 1.0)? } else { 1.0 };
                 Some(x.half * x.half * x.variance(sums, n) * factor)
             }
             Self::Correlation { n, x, y, product } => {
-                let n = positive(n.of(sums))?;
+                let n = positive(n.evaluate(sums))?;
                 let spread = (x.variance(sums, n) * y.variance(sums, n)).sqrt();
-                let shared = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
-                Some((shared / varying(spread)?).clamp(-1.0, 1.0))
+                let covariance = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
+                Some((covariance / varying(spread)?).clamp(-1.0, 1.0))
             }
             Self::Slope { n, x, y, product } => {
-                let n = positive(n.of(sums))?;
-                let shared = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
-                Some(shared / varying(x.variance(sums, n))? * y.half / x.half)
+                let n = positive(n.evaluate(sums))?;
+                let covariance = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
+                Some(covariance / varying(x.variance(sums, n))? * y.half / x.half)
             }
             Self::Weighted { n, x, weight, product, is_mean } => {
                 // Both columns were scaled to [-1, 1], so each is `middle + half * scaled`.
-                let n = positive(n.of(sums))?;
+                let n = positive(n.evaluate(sums))?;
                 let weights = weight.middle * n + weight.half * get(sums, weight.sum);
                 let scaled = weight.middle * get(sums, x.sum) + weight.half * get(sums, *product);
                 if !is_mean {
@@ -233,12 +233,12 @@ impl Compiled<'_> {
                 let has_weight = weights > 1e-12 * weight.half * n;
                 has_weight.then(|| x.middle + x.half * (scaled / weights).clamp(-1.0, 1.0))
             }
-            Self::Quantile { counts, of, at, shift, bounds } => {
+            Self::Quantile { counts, key: operand, at, shift, bounds } => {
                 let cells = sums.get(counts.from..counts.from + counts.cells)?;
-                let value = quantile(cells, of, *at, get(sums, *shift))?;
+                let value = quantile(cells, operand, *at, get(sums, *shift))?;
                 Some(value.max(bounds.0).min(bounds.1))
             }
-            Self::Root(of) => of.value(sums, labels).filter(|v| *v >= 0.0).map(f64::sqrt),
+            Self::Root(operand) => operand.value(sums, labels).filter(|v| *v >= 0.0).map(f64::sqrt),
             Self::Combined(left, by, right) => {
                 let (left, right) = (left.value(sums, labels)?, right.value(sums, labels)?);
                 let value = match by {
@@ -262,7 +262,7 @@ impl Compiled<'_> {
             }
             Self::Weighted { n, .. } => vec![*n],
             Self::Quantile { counts, .. } => vec![*counts],
-            Self::Root(of) => of.counts(),
+            Self::Root(operand) => operand.counts(),
             Self::Combined(left, _, right) => {
                 left.counts().into_iter().chain(right.counts()).collect()
             }
@@ -280,7 +280,7 @@ fn varying(variance: f64) -> Option<f64> {
 }
 
 /// Finds where the cumulative counts reach the fraction `at`, skipping cells that noise made negative.
-fn quantile(counts: &[f64], of: &Key, at: f64, shift: f64) -> Option<f64> {
+fn quantile(counts: &[f64], operand: &Key, at: f64, shift: f64) -> Option<f64> {
     let n = positive(counts.iter().sum())?;
     // The cell that holds this rank, and how far into it that is.
     let find = |rank: f64, whole: bool| {
@@ -294,7 +294,7 @@ fn quantile(counts: &[f64], of: &Key, at: f64, shift: f64) -> Option<f64> {
         }
         counts.iter().rposition(|count| *count > 0.0).map(|cell| (cell, 1.0))
     };
-    match of {
+    match operand {
         Key::Bands { width, first, .. } => {
             let (band, within) = find(at * n, false)?;
             let within = if shift == 0.0 { within } else { f64::from(u8::from(shift > 0.0)) };
@@ -314,38 +314,42 @@ fn quantile(counts: &[f64], of: &Key, at: f64, shift: f64) -> Option<f64> {
 
 impl Formula {
     /// Resolves the formula's sums; `None` if the query lacks one.
-    pub(super) fn compile<'a>(&self, spec: &'a QuerySpec, layout: &Layout) -> Option<Compiled<'a>> {
-        let sums_of = |table: u32| Sums::of(spec, layout, table);
+    pub(super) fn compile<'a>(
+        &self,
+        spec: &'a QuerySpec,
+        layout: &Layout,
+    ) -> Option<CompiledFormula<'a>> {
+        let sums_of = |table: u32| Sums::new(spec, layout, table);
         Some(match self {
-            Self::Number(number) => Compiled::Number(*number),
+            Self::Number(number) => CompiledFormula::Number(*number),
             Self::Group(key) => {
                 let key = *key as usize;
                 spec.groups.get(key)?;
-                Compiled::Group(key)
+                CompiledFormula::Group(key)
             }
-            Self::Rows { table } => Compiled::Count(sums_of(*table)?.rows()?),
+            Self::Rows { table } => CompiledFormula::Count(sums_of(*table)?.rows()?),
             Self::Present { table, column } => {
-                Compiled::Count(sums_of(*table)?.present(std::slice::from_ref(column))?)
+                CompiledFormula::Count(sums_of(*table)?.present(std::slice::from_ref(column))?)
             }
             Self::Sum { table, column } => {
-                let (n, x) = sums_of(*table)?.one(std::slice::from_ref(column), false)?;
-                Compiled::Sum(n, x)
+                let (n, x) = sums_of(*table)?.univariate(std::slice::from_ref(column), false)?;
+                CompiledFormula::Sum(n, x)
             }
             Self::Mean { table, column } => {
-                let (n, x) = sums_of(*table)?.one(std::slice::from_ref(column), false)?;
-                Compiled::Mean(n, x)
+                let (n, x) = sums_of(*table)?.univariate(std::slice::from_ref(column), false)?;
+                CompiledFormula::Mean(n, x)
             }
             Self::Variance { table, column, sample } => {
-                let (n, x) = sums_of(*table)?.one(std::slice::from_ref(column), true)?;
-                Compiled::Variance { n, x, sample: *sample }
+                let (n, x) = sums_of(*table)?.univariate(std::slice::from_ref(column), true)?;
+                CompiledFormula::Variance { n, x, sample: *sample }
             }
             Self::Correlation { table, columns: [x, y] } => {
-                let (n, x, y, product) = sums_of(*table)?.two(x, y, true)?;
-                Compiled::Correlation { n, x, y, product }
+                let (n, x, y, product) = sums_of(*table)?.bivariate(x, y, true)?;
+                CompiledFormula::Correlation { n, x, y, product }
             }
             Self::Slope { table, y, x } => {
-                let (n, x, y, product) = sums_of(*table)?.two(x, y, false)?;
-                Compiled::Slope { n, x, y, product }
+                let (n, x, y, product) = sums_of(*table)?.bivariate(x, y, false)?;
+                CompiledFormula::Slope { n, x, y, product }
             }
             Self::WeightedSum { table, column, weight } => {
                 sums_of(*table)?.weighted(column, weight, false)?
@@ -354,10 +358,10 @@ impl Formula {
                 sums_of(*table)?.weighted(column, weight, true)?
             }
             Self::Quantile { table, at } => sums_of(*table)?.quantile(*table as usize, *at)?,
-            Self::Root(inner) => Compiled::Root(Box::new(inner.compile(spec, layout)?)),
+            Self::Root(inner) => CompiledFormula::Root(Box::new(inner.compile(spec, layout)?)),
             Self::Combined { left, by, right } => {
                 let (left, right) = (left.compile(spec, layout)?, right.compile(spec, layout)?);
-                Compiled::Combined(Box::new(left), *by, Box::new(right))
+                CompiledFormula::Combined(Box::new(left), *by, Box::new(right))
             }
         })
     }
@@ -390,7 +394,7 @@ impl Formula {
     /// Returns the direct subformulas.
     fn parts(&self) -> Vec<&Self> {
         match self {
-            Self::Root(of) => vec![&**of],
+            Self::Root(operand) => vec![&**operand],
             Self::Combined { left, right, .. } => vec![&**left, &**right],
             _ => Vec::new(),
         }
@@ -407,7 +411,7 @@ pub(super) struct Sums<'a> {
 }
 
 impl<'a> Sums<'a> {
-    pub(super) fn of(spec: &'a QuerySpec, layout: &Layout, table: u32) -> Option<Self> {
+    pub(super) fn new(spec: &'a QuerySpec, layout: &Layout, table: u32) -> Option<Self> {
         let (tally, place) = (spec.tables.get(table as usize)?, layout.tables.get(table as usize)?);
         Some(Self { spec, tally, place: *place, width: layout.width })
     }
@@ -459,12 +463,12 @@ impl<'a> Sums<'a> {
         Some(Axis { sum, squares, middle: f64::midpoint(min, max), half: (max - min) / 2.0 })
     }
 
-    fn one(&self, columns: &[String], squares: bool) -> Option<(Count, Axis)> {
+    fn univariate(&self, columns: &[String], squares: bool) -> Option<(Count, Axis)> {
         Some((self.present(columns)?, self.axis(columns, columns.first()?, squares)?))
     }
 
     /// Two columns with x's squares, and y's too if they are needed.
-    fn two(&self, x: &str, y: &str, squares: bool) -> Option<(Count, Axis, Axis, usize)> {
+    fn bivariate(&self, x: &str, y: &str, squares: bool) -> Option<(Count, Axis, Axis, usize)> {
         let mut columns = [x.to_owned(), y.to_owned()];
         columns.sort();
         let product = self.at(Measure::Product(&columns, [1, 1]))?;
@@ -472,23 +476,29 @@ impl<'a> Sums<'a> {
         Some((self.present(&columns)?, of_x, of_y, product))
     }
 
-    fn weighted(&self, column: &str, weight: &str, is_mean: bool) -> Option<Compiled<'a>> {
+    fn weighted(&self, column: &str, weight: &str, is_mean: bool) -> Option<CompiledFormula<'a>> {
         let mut columns = [column.to_owned(), weight.to_owned()];
         columns.sort();
         let (n, product) = (self.present(&columns)?, self.at(Measure::Product(&columns, [1, 1]))?);
         let (x, weight) =
             (self.axis(&columns, column, false)?, self.axis(&columns, weight, false)?);
-        Some(Compiled::Weighted { n, x, weight, product, is_mean })
+        Some(CompiledFormula::Weighted { n, x, weight, product, is_mean })
     }
 
-    fn quantile(&self, table: usize, at: f64) -> Option<Compiled<'a>> {
+    fn quantile(&self, table: usize, at: f64) -> Option<CompiledFormula<'a>> {
         let bands = self.tally.bands.as_ref()?;
         let bounds = self.spec.columns.get(bands.column())?.bounds()?;
         // Rows whose cell is missing have no rank; nor have those of no listed number.
         let unranked = if matches!(bands, Key::Bands { .. }) { 1 } else { 2 };
         let cells = self.place.bands.checked_sub(unranked)?;
         let counts = Count { from: self.place.at, cells, plus: None, minus: None, weight: 1.0 };
-        Some(Compiled::Quantile { counts, of: bands, at, shift: self.width + table, bounds })
+        Some(CompiledFormula::Quantile {
+            counts,
+            key: bands,
+            at,
+            shift: self.width + table,
+            bounds,
+        })
     }
 }
 

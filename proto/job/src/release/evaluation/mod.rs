@@ -4,9 +4,9 @@
 use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
 
-use super::outline::{Derived, Outline};
-use super::{Kind, Operation, Reach, Round};
-use crate::evaluation::{Bins, Keep, Measured, Metric, RECORD_NORM, Rules};
+use super::outline::{PlanInputs, PlanResult};
+use super::{Operation, OperationKind, Round, StateAccess};
+use crate::evaluation::{Bins, EvaluationMetrics, Keep, Metric, RECORD_NORM, SelectionRules};
 use crate::model::history::Best;
 use crate::model::state::{ModelState, StateError};
 use crate::plan::{OperationPlan, Plan};
@@ -21,14 +21,14 @@ pub struct EvaluationPoint {
     /// Training rounds before it.
     pub trained: u32,
     /// The metrics with pointwise 95 % intervals; absent if noise dominates the sum.
-    pub measured: Option<Measured>,
+    pub measured: Option<EvaluationMetrics>,
     /// The metrics with intervals that hold simultaneously for all planned evaluations.
-    pub among_all: Option<Measured>,
+    pub among_all: Option<EvaluationMetrics>,
 }
 
 /// Which parameters are released, and how they were chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Choice {
+pub struct ModelSelection {
     /// Training rounds that the released parameters have seen.
     pub trained: u32,
     /// The evaluation (counted from 0) that measured them; `None` if none did.
@@ -42,42 +42,43 @@ pub struct Choice {
 /// Minimum number of held-out persons at which an evaluation counts each person once. Counting all of a person's
 /// records up to the clip norm biases accuracy by up to 2 points. With fewer persons, the lower signal-to-noise ratio
 /// would cost more than that.
-const MANY: f64 = 5000.0;
+const MIN_PERSONS_TO_COUNT_ONCE: f64 = 5000.0;
 
 pub(super) struct Evaluation;
 
-impl Kind for Evaluation {
-    fn plan(&self, job: &Outline<'_>) -> Option<Derived> {
-        let asked = job.spec.evaluation?;
-        let (dimension, z) = (asked.vector_len(job.spec, job.version), asked.noise_multiplier);
+impl OperationKind for Evaluation {
+    fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
+        let settings = job.spec.evaluation?;
+        let (dimension, z) =
+            (settings.vector_len(job.spec, job.version), settings.noise_multiplier);
         let spare = job.spec.secure_aggregation.spare_attempts;
         let attempts = job.schedule.evaluation_attempts(job.max_attempts, spare);
-        let (holdout, personal) = (asked.holdout, job.personal.cloned());
-        let wide = job.wide(dimension, RECORD_NORM, z);
-        let plan = job.measuring(Operation::Evaluation, wide, attempts, holdout);
+        let (holdout, personal) = (settings.holdout, job.personal.cloned());
+        let wide = job.wide_parameters(dimension, RECORD_NORM, z);
+        let plan = job.plan_measurement(Operation::Evaluation, wide, attempts, holdout);
         Some(plan.map(|plan| OperationPlan { holdout, personal, ..plan }))
     }
 
-    fn reach(&self, _: &Plan) -> Reach {
-        Reach::Outline
+    fn state_access(&self, _: &Plan) -> StateAccess {
+        StateAccess::Outline
     }
 
     /// Records the evaluation and leaves the model unchanged.
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         next.completed += 1;
-        round.plan.note_evaluation(next, round.sum);
+        round.plan.record_evaluation(next, round.sum);
     }
 }
 
 impl Plan {
     /// Returns the plan of the evaluation rounds, if the job has any.
     pub(crate) fn evaluation(&self) -> Option<&OperationPlan> {
-        self.of(Operation::Evaluation)
+        self.for_operation(Operation::Evaluation)
     }
 
     /// Which parameters a release of this state holds.
     #[must_use]
-    pub fn choice(&self, state: &ModelState) -> Choice {
+    pub fn choice(&self, state: &ModelState) -> ModelSelection {
         let (done, readings) =
             (self.schedule.evaluations_in(state.completed), self.schedule.evaluations);
         let trained = self.schedule.trained_in(state.completed);
@@ -85,7 +86,7 @@ impl Plan {
         let last = done.checked_sub(1).filter(|e| self.schedule.trained_before(*e) == trained);
         let evaluation = best.map(|best| best.evaluation).or(last);
         let trained = evaluation.map_or(trained, |e| self.schedule.trained_before(e));
-        Choice { trained, evaluation, readings, stopped: self.stops(state) }
+        ModelSelection { trained, evaluation, readings, stopped: self.stops(state) }
     }
 
     /// Returns the number of rounds behind the parameters that would be released after `completed` rounds: up to their
@@ -96,7 +97,7 @@ impl Plan {
             return completed;
         }
         let rules = self.rules.as_ref().filter(|rules| rules.keep == Keep::Best);
-        let best = rules.and_then(|rules| u32::try_from(rules.judge(evaluations).best?).ok());
+        let best = rules.and_then(|rules| u32::try_from(rules.evaluate(evaluations).best?).ok());
         let trained = match best {
             Some(best) => self.schedule.trained_before(best),
             None => self.schedule.trained_in(completed),
@@ -111,8 +112,8 @@ impl Plan {
         // Only an evaluation can end a job, and judging reads every sum so far.
         let last = state.completed.checked_sub(1).and_then(|round| self.operation(round));
         state.completed < self.rounds
-            && last.is_some_and(|last| last.operation.measures())
-            && history.is_some_and(|(rules, e)| rules.judge(&e.sums).stops)
+            && last.is_some_and(|last| last.operation.is_evaluation())
+            && history.is_some_and(|(rules, e)| rules.evaluate(&e.sums).stops)
     }
 
     /// Checks that a received or stored state has one sum per completed evaluation, and the best evaluation that those
@@ -126,18 +127,20 @@ impl Plan {
             (None, None) => return Ok(()),
             (Some(rules), Some(evaluations)) => (rules, evaluations),
             (None, Some(_)) => return refuse("evaluations, in a job without any during training"),
-            (Some(_), None) => return refuse("no evaluations, in a job that has them during training"),
+            (Some(_), None) => {
+                return refuse("no evaluations, in a job that has them during training");
+            }
         };
         let length = self.evaluation().map_or(0, |e| e.vector_len as usize);
         let due = self.schedule.evaluations_in(state.completed) as usize;
         if evaluations.sums.len() != due || evaluations.sums.iter().any(|s| s.len() != length) {
             return refuse("a number of evaluations that does not match its rounds");
         }
-        let stopping = rules.judge(&evaluations.sums);
+        let stopping = rules.evaluate(&evaluations.sums);
         let before = evaluations.sums.split_last().map_or(&[][..], |(_, before)| before);
         let last = state.completed.checked_sub(1).and_then(|round| self.operation(round));
-        let measured = last.is_some_and(|last| last.operation.measures());
-        if rules.judge(before).stops || (stopping.stops && !measured) {
+        let measured = last.is_some_and(|last| last.operation.is_evaluation());
+        if rules.evaluate(before).stops || (stopping.stops && !measured) {
             return refuse("rounds after its evaluations had ended the job");
         }
         let best = stopping.best.filter(|_| rules.keep == Keep::Best);
@@ -148,13 +151,13 @@ impl Plan {
     }
 
     /// Keeps an evaluation's sum, and the parameters that it measured if they are the best ones so far.
-    fn note_evaluation(&self, next: &mut ModelState, sum: &[i64]) {
+    fn record_evaluation(&self, next: &mut ModelState, sum: &[i64]) {
         let Some((rules, evaluations)) = self.rules.as_ref().zip(next.evaluations.as_mut()) else {
             return;
         };
         let evaluation = evaluations.sums.len();
         evaluations.sums.push(sum.to_vec());
-        let best = rules.judge(&evaluations.sums).best;
+        let best = rules.evaluate(&evaluations.sums).best;
         if rules.keep == Keep::Best && best == Some(evaluation) {
             let (evaluation, parameters) = (evaluation as u32, next.parameters.clone());
             evaluations.best = Some(Best { evaluation, parameters });
@@ -166,7 +169,7 @@ impl OperationPlan {
     /// Returns the binning scheme of an evaluation sum.
     #[must_use]
     pub fn bins(&self, spec: &JobSpec) -> Bins {
-        Bins::of(spec, self.version)
+        Bins::from_spec(spec, self.version)
     }
 
     /// Whether the windows of a text are one unit here. Without noise no unit is protected, and each window is
@@ -179,19 +182,19 @@ impl OperationPlan {
 
 /// Whether evaluation counts each person once. Enough persons must be held out even if each has the maximum number of
 /// records.
-pub(super) fn counts_once(job: &Outline<'_>) -> bool {
+pub(super) fn counts_once(job: &PlanInputs<'_>) -> bool {
     let held_out = job.spec.evaluation.map_or(0.0, |e| e.holdout) * job.records as f64;
     job.version.counts_persons_once()
         && job.spec.unit() == Unit::Person
         && job.spec.data.has_label()
-        && held_out >= MANY * f64::from(job.spec.data.records_per_person())
+        && held_out >= MIN_PERSONS_TO_COUNT_ONCE * f64::from(job.spec.data.records_per_person())
 }
 
 /// Builds the stopping and selection rules of a job with periodic evaluations.
-pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option<Rules> {
+pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option<SelectionRules> {
     let evaluation = spec.evaluation.filter(|e| e.every.is_some())?;
     let stopping = evaluation.stopping;
-    Some(Rules {
+    Some(SelectionRules {
         metric: stopping.map_or(Metric::LogLoss, |s| s.metric),
         patience: stopping.map(|s| s.patience),
         min_improvement: stopping.and_then(|s| s.min_improvement),

@@ -9,7 +9,7 @@ use crate::serde_defaults::is_default;
 use crate::spec::JobSpec;
 
 /// The fairness rounds after the last evaluation. The second and third run only if the model does not pass.
-pub(crate) const CHECKS: [Operation; 3] =
+pub(crate) const FAIRNESS_OPERATIONS: [Operation; 3] =
     [Operation::Fairness, Operation::Direction, Operation::Attribution];
 
 /// The rounds of a job. The schedule is hashed for jobs with periodic evaluations, so new fields must be omitted from
@@ -35,33 +35,34 @@ pub struct Schedule {
 impl Schedule {
     /// Derives a job's schedule. A job that continues another inherits its normalisation and has no statistics round.
     #[must_use]
-    pub fn of(spec: &JobSpec, goes_on: bool) -> Self {
+    pub fn from_spec(spec: &JobSpec, is_continuation: bool) -> Self {
         let (training, every) = (spec.training.rounds, spec.evaluation.and_then(|e| e.every));
         let evaluations = match (spec.evaluation, every) {
             (None, _) => 0,
             (Some(_), None) => 1,
             (Some(_), Some(every)) => training.div_ceil(every.max(1)),
         };
-        let asks_first = spec.data.numeric_count() > 0 || spec.model.family().forest().is_some();
-        let statistics = asks_first && !goes_on;
+        let needs_statistics =
+            spec.data.numeric_count() > 0 || spec.model.family().forest().is_some();
+        let statistics = needs_statistics && !is_continuation;
         let checks = match &spec.fairness {
             None => 0,
             Some(fairness) if !fairness.attribution => 1,
-            Some(_) => CHECKS.len() as u32,
+            Some(_) => FAIRNESS_OPERATIONS.len() as u32,
         };
         let queries =
-            spec.analysis_shape().map_or(u32::from(spec.is_question()), |shape| shape.rounds);
+            spec.analysis_shape().map_or(u32::from(spec.is_query()), |shape| shape.rounds);
         Self { statistics, training, every, evaluations, queries, checks }
     }
 
     /// Secure rounds in all.
     #[must_use]
     pub fn rounds(&self) -> u32 {
-        self.before_checks() + self.checks
+        self.rounds_before_fairness() + self.checks
     }
 
     /// Returns the number of rounds up to and including the last evaluation.
-    fn before_checks(&self) -> u32 {
+    fn rounds_before_fairness(&self) -> u32 {
         u32::from(self.statistics) + self.training + self.evaluations + self.queries
     }
 
@@ -74,13 +75,13 @@ impl Schedule {
         if self.queries > 0 {
             return Some(Operation::Query);
         }
-        if let Some(check) = round.checked_sub(self.before_checks()) {
-            return CHECKS.get(check as usize).copied();
+        if let Some(check) = round.checked_sub(self.rounds_before_fairness()) {
+            return FAIRNESS_OPERATIONS.get(check as usize).copied();
         }
         let Some(at) = round.checked_sub(u32::from(self.statistics)) else {
             return Some(Operation::Statistics);
         };
-        let last = round + 1 == self.before_checks();
+        let last = round + 1 == self.rounds_before_fairness();
         let due = self.every.is_some_and(|every| (at + 1).is_multiple_of(every.saturating_add(1)));
         let evaluates = self.evaluations > 0 && (last || due);
         Some(if evaluates { Operation::Evaluation } else { Operation::Training })
@@ -89,7 +90,7 @@ impl Schedule {
     /// Returns the number of evaluations among the first `rounds` rounds.
     #[must_use]
     pub fn evaluations_in(&self, rounds: u32) -> u32 {
-        if rounds >= self.before_checks() {
+        if rounds >= self.rounds_before_fairness() {
             return self.evaluations;
         }
         let past = rounds.saturating_sub(u32::from(self.statistics));
@@ -99,15 +100,15 @@ impl Schedule {
     /// Returns the number of training rounds among the first `rounds` rounds.
     #[must_use]
     pub fn trained_in(&self, rounds: u32) -> u32 {
-        let rounds = rounds.min(self.before_checks());
+        let rounds = rounds.min(self.rounds_before_fairness());
         let past = rounds.saturating_sub(u32::from(self.statistics));
         past.saturating_sub(self.evaluations_in(rounds)).min(self.training)
     }
 
     /// Returns the number of fairness rounds among the first `rounds` rounds.
     #[must_use]
-    pub fn checks_in(&self, rounds: u32) -> u32 {
-        rounds.saturating_sub(self.before_checks()).min(self.checks)
+    pub fn fairness_rounds_in(&self, rounds: u32) -> u32 {
+        rounds.saturating_sub(self.rounds_before_fairness()).min(self.checks)
     }
 
     /// Training rounds before an evaluation (counted from 0).
@@ -131,9 +132,13 @@ impl Schedule {
     /// its attempts; several share the spare ones.
     #[must_use]
     pub fn evaluation_attempts(&self, max_attempts: u16, spare: u32) -> u32 {
-        let most = self.evaluations.saturating_mul(u32::from(max_attempts));
+        let max_total = self.evaluations.saturating_mul(u32::from(max_attempts));
         let shared = spare.max(u32::from(max_attempts).saturating_sub(1));
-        if self.evaluations == 0 { 0 } else { most.min(self.evaluations.saturating_add(shared)) }
+        if self.evaluations == 0 {
+            0
+        } else {
+            max_total.min(self.evaluations.saturating_add(shared))
+        }
     }
 }
 

@@ -139,7 +139,7 @@ impl DataSpec {
     }
 
     /// Whether the model's predictions are numeric rather than classes.
-    pub fn answers_are_numbers(&self) -> bool {
+    pub fn has_numeric_predictions(&self) -> bool {
         self.learns_numbers() || self.label.is_number()
     }
 
@@ -220,16 +220,16 @@ impl DataSpec {
         if let Some(text) = &self.text {
             found.check(text.validate(self));
             let problem = "has no meaning with text: times to an event need columns";
-            found.unless(self.label.duration.is_none(), "data.label.duration", problem);
+            found.require(self.label.duration.is_none(), "data.label.duration", problem);
             found.check(self.validate_persons(&BTreeSet::new()));
-            return found.end();
+            return found.into_result();
         }
         // Whether columns alone are enough depends on the model.
-        let is_told = self.has_label() || self.learns_numbers();
-        found.unless(is_told, "data.label", NO_LABEL);
+        let has_target = self.has_label() || self.learns_numbers();
+        found.require(has_target, "data.label", NO_LABEL);
         if self.features.is_empty() || self.input_width() > MAX_INPUTS {
-            found.say("data.features", "between 1 and 160,000 inputs");
-            return found.end();
+            found.report("data.features", "between 1 and 160,000 inputs");
+            return found.into_result();
         }
         let mut columns = BTreeSet::new();
         for feature in &self.features {
@@ -237,7 +237,7 @@ impl DataSpec {
             for column in feature.columns() {
                 let problem = if column == self.label.column {
                     format!("{column} is the label")
-                } else if self.label.column_beside().is_some_and(|beside| *beside == column) {
+                } else if self.label.auxiliary_column().is_some_and(|beside| *beside == column) {
                     let what = if self.label.duration.is_some() { "duration" } else { "exposure" };
                     format!("{column} is the {what}, a part of the label")
                 } else if columns.contains(&column) {
@@ -246,23 +246,22 @@ impl DataSpec {
                     columns.insert(column);
                     continue;
                 };
-                found.say("data.features", problem);
+                found.report("data.features", problem);
             }
         }
         found.check(self.validate_persons(&columns));
-        found.end()
+        found.into_result()
     }
 
     fn validate_persons(&self, columns: &BTreeSet<Cow<'_, str>>) -> Result<(), SpecError> {
         match (&self.person_column, self.max_records_per_person) {
             (None, None) => Ok(()),
-            (None, Some(_)) => Err(SpecError::new(
-                "data.max_records_per_person",
-                "requires person_column",
-            )),
+            (None, Some(_)) => {
+                Err(SpecError::new("data.max_records_per_person", "requires person_column"))
+            }
             (Some(column), _)
                 if *column == self.label.column
-                    || self.label.column_beside() == Some(column)
+                    || self.label.auxiliary_column() == Some(column)
                     || columns.contains(column.as_str())
                     || self.text.as_ref().is_some_and(|text| text.column == *column) =>
             {
@@ -270,7 +269,7 @@ impl DataSpec {
                     format!("{column} identifies persons and cannot be a label or a feature");
                 Err(SpecError::new("data.person_column", problem))
             }
-            (Some(_), Some(most)) if !(1..=MAX_RECORDS_PER_PERSON).contains(&most) => {
+            (Some(_), Some(limit)) if !(1..=MAX_RECORDS_PER_PERSON).contains(&limit) => {
                 let problem = format!("between 1 and {MAX_RECORDS_PER_PERSON}");
                 Err(SpecError::new("data.max_records_per_person", problem))
             }

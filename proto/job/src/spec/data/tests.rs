@@ -37,7 +37,7 @@ fn numbers_counts_and_weights_are_labels_and_what_is_missing_is_told() {
             ", positive = \"1\", class_weights = { 1 = 3 }",
             LabelSpec {
                 class_weights: [("1".to_owned(), 3.0)].into(),
-                ..LabelSpec::against_the_rest("y", "1")
+                ..LabelSpec::one_versus_rest("y", "1")
             },
         ),
     ] {
@@ -86,7 +86,7 @@ fn every_other_value_may_be_the_negative_one() {
     let text = OLD.replace(", negative = \"0\"", "");
     assert_ne!(text, OLD);
     let spec = parse(&text).unwrap();
-    assert_eq!((&spec.label, spec.output_width()), (&LabelSpec::against_the_rest("y", "1"), 1));
+    assert_eq!((&spec.label, spec.output_width()), (&LabelSpec::one_versus_rest("y", "1"), 1));
     assert!(canonical_json(&spec).unwrap().ends_with(r#""label":{"column":"y","positive":"1"}}"#));
     let timed = text.replace("positive = \"1\"", "positive = \"1\", duration = \"months\"");
     assert!(parse(&timed).is_ok());

@@ -16,7 +16,7 @@ use super::{SpecError, require};
 pub const MAX_CLASSES: usize = 1000;
 
 /// Maximum bound of a count. All integers up to it are exact in f32.
-const LARGEST_COUNT: f64 = 16_777_216.0;
+const MAX_COUNT: f64 = 16_777_216.0;
 
 /// The label's column and its allowed values.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -86,7 +86,7 @@ impl LabelSpec {
     }
 
     /// A one-versus-rest binary label.
-    pub fn against_the_rest(column: impl Into<String>, positive: impl Into<String>) -> Self {
+    pub fn one_versus_rest(column: impl Into<String>, positive: impl Into<String>) -> Self {
         Self::new(column, LabelValues::Binary { positive: positive.into(), negative: None })
     }
 
@@ -127,12 +127,12 @@ impl LabelSpec {
 
     /// Returns the duration or exposure column, if any.
     #[must_use]
-    pub fn column_beside(&self) -> Option<&String> {
+    pub fn auxiliary_column(&self) -> Option<&String> {
         self.duration.as_ref().or(self.exposure.as_ref())
     }
 
     /// Its columns that are read as numbers.
-    pub fn numbers(&self) -> impl Iterator<Item = &String> {
+    pub fn numeric_columns(&self) -> impl Iterator<Item = &String> {
         let own = self.is_number().then_some(&self.column);
         own.into_iter().chain(&self.duration).chain(&self.exposure)
     }
@@ -145,8 +145,8 @@ impl LabelSpec {
 
     /// Describes the missing class if the data contains only one class (index 1 is the positive one). Time-to-event
     /// data in which every record has an event is acceptable.
-    pub fn lacks(&self, there: &BTreeSet<u32>) -> Option<String> {
-        let only = there.first().copied().filter(|_| there.len() == 1)?;
+    pub fn describe_missing_class(&self, present: &BTreeSet<u32>) -> Option<String> {
+        let only = present.first().copied().filter(|_| present.len() == 1)?;
         match (&self.values, only) {
             (LabelValues::Binary { positive, .. }, 0) => Some(format!("no row is {positive:?}")),
             (LabelValues::Binary { .. }, _) if self.duration.is_some() => None,
@@ -193,10 +193,9 @@ impl LabelSpec {
                 if is_range { Ok(()) } else { Err(SpecError::new("data.label", problem)) }
             }
             LabelValues::Count { max }
-                if !(1.0..=LARGEST_COUNT).contains(max) || max.fract() != 0.0 =>
+                if !(1.0..=MAX_COUNT).contains(max) || max.fract() != 0.0 =>
             {
-                let problem =
-                    "the maximum count per record: a whole number from 1 to 16,777,216";
+                let problem = "the maximum count per record: a whole number from 1 to 16,777,216";
                 Err(SpecError::new("data.label.max", problem))
             }
             LabelValues::Count { .. } | LabelValues::Binary { .. } | LabelValues::NextToken => {
@@ -221,13 +220,14 @@ mod tests {
 
     #[test]
     fn what_is_not_there_cannot_be_told_apart() {
-        let lacks =
-            |label: &LabelSpec, there: &[u32]| label.lacks(&there.iter().copied().collect());
+        let lacks = |label: &LabelSpec, present: &[u32]| {
+            label.describe_missing_class(&present.iter().copied().collect())
+        };
         let yes_or_no = LabelSpec::binary("y", "yes", "no");
-        let yes = LabelSpec::against_the_rest("y", "yes");
+        let yes = LabelSpec::one_versus_rest("y", "yes");
         let event = LabelSpec::time_to_event("y", "yes", "no", "days");
         let classes = LabelSpec::classes("y", ["a", "b", "c"]);
-        for (label, there, expected) in [
+        for (label, present, expected) in [
             (&yes_or_no, 0, "no row is \"yes\""),
             (&yes_or_no, 1, "no row is \"no\""),
             (&yes, 0, "no row is \"yes\""),
@@ -235,7 +235,7 @@ mod tests {
             (&event, 0, "no row is \"yes\""),
             (&classes, 1, "every row is \"b\""),
         ] {
-            assert_eq!(lacks(label, &[there]).as_deref(), Some(expected));
+            assert_eq!(lacks(label, &[present]).as_deref(), Some(expected));
             assert_eq!((lacks(label, &[0, 1]), lacks(label, &[])), (None, None));
         }
         assert_eq!((lacks(&event, &[1]), lacks(&LabelSpec::next_token(), &[0])), (None, None));

@@ -9,7 +9,7 @@ impl DataSpec {
         if !self.learns_numbers() || model.family().learns_numbers() {
             return Ok(());
         }
-        let problem = match model.family().own_network() {
+        let problem = match model.family().custom_network() {
             Some(_) => format!("{NO_LABEL}; for numbers there is `model.target`"),
             None => NO_LABEL.to_owned(),
         };

@@ -4,7 +4,7 @@ use super::{LabelSpec, LabelValues};
 use crate::spec::SpecError;
 
 /// Minimum ratio of two weights. A lighter class would be lost in the noise.
-const LEAST: f64 = 1e-4;
+const MIN_WEIGHT_RATIO: f64 = 1e-4;
 
 impl LabelSpec {
     /// Returns the weight of each class in the order of the model's outputs (negative first for binary labels); the
@@ -14,15 +14,20 @@ impl LabelSpec {
         if self.class_weights.is_empty() {
             return Vec::new();
         }
-        let of = |class: &str| {
+        let weight_for = |class: &str| {
             let mut named = self.class_weights.iter();
             named.find(|(value, _)| value.trim() == class.trim()).map_or(1.0, |(_, weight)| *weight)
         };
         let weights: Vec<f64> = match &self.values {
             LabelValues::Binary { positive, negative } => {
-                vec![negative.as_ref().map_or(1.0, |negative| of(negative)), of(positive)]
+                vec![
+                    negative.as_ref().map_or(1.0, |negative| weight_for(negative)),
+                    weight_for(positive),
+                ]
             }
-            LabelValues::Classes(classes) => classes.iter().map(|class| of(class)).collect(),
+            LabelValues::Classes(classes) => {
+                classes.iter().map(|class| weight_for(class)).collect()
+            }
             LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
                 return Vec::new();
             }
@@ -73,7 +78,7 @@ impl LabelSpec {
                 return refuse(format!("{value:?} has weight {weight}: a weight must be above 0"));
             }
         }
-        match self.weights().iter().any(|weight| *weight < LEAST) {
+        match self.weights().iter().any(|weight| *weight < MIN_WEIGHT_RATIO) {
             true => {
                 refuse("the largest weight may be 10,000 times the smallest at most".to_owned())
             }
@@ -94,7 +99,7 @@ mod tests {
             label.check_weights().map(|()| label.weights()).map_err(|error| error.problem)
         };
         let binary = LabelSpec::binary("y", "yes", "no");
-        let open = LabelSpec::against_the_rest("y", "yes");
+        let open = LabelSpec::one_versus_rest("y", "yes");
         let classes = LabelSpec::classes("y", ["a", "b ", "c"]);
         assert_eq!(weights(binary.clone(), &[]), Ok(vec![]));
         assert_eq!(weights(binary.clone(), &[("yes", 4.0)]), Ok(vec![0.25, 1.0]));

@@ -55,7 +55,7 @@ impl LabelFields {
         let Self { positive, negative, classes, min, max, counts, .. } = self;
         let is_number = min.is_some() || max.is_some() || *counts;
         let column = &self.column;
-        let written = |rest: &str| format!("label = {{ column = {column:?}, {rest} }}");
+        let example = |rest: &str| format!("label = {{ column = {column:?}, {rest} }}");
         match (positive.take(), negative.take(), classes.take(), is_number) {
             (Some(positive), negative, None, false) => Ok(LabelValues::Binary { positive, negative }),
             (None, None, Some(classes), false) => Ok(LabelValues::Classes(classes)),
@@ -64,20 +64,20 @@ impl LabelFields {
                 (None | Some(0.0), Some(max), true) => Ok(LabelValues::Count { max }),
                 (_, _, true) => Err(format!(
                     "data.label: counts begin at 0 and need a maximum per record: {}",
-                    written("counts = true, max = 40")
+                    example("counts = true, max = 40")
                 )),
                 _ => Err(format!(
                     "data.label: a number needs both of its public bounds: {}",
-                    written("min = 0, max = 250")
+                    example("min = 0, max = 250")
                 )),
             },
             (None, None, None, false) => Err(format!(
                 "data.label: what is in {column:?}? Two values: {}. One of several classes: {}. A number: {}. How often \
                  something happened: {}. Bounds are public: write what can be expected, not what a table has",
-                written("positive = \"yes\""),
-                written("classes = [\"a\", \"b\", \"c\"]"),
-                written("min = 0, max = 250"),
-                written("counts = true, max = 40"),
+                example("positive = \"yes\""),
+                example("classes = [\"a\", \"b\", \"c\"]"),
+                example("min = 0, max = 250"),
+                example("counts = true, max = 40"),
             )),
             _ => Err("data.label: needs either positive (and negative, if not every other value is), or classes, or the \
                       bounds of a number (min and max), or counts with max"

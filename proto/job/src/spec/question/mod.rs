@@ -24,7 +24,7 @@ const PREFIX: &str = "query-";
 const DIGITS: usize = 12;
 
 /// A query's minimum number of survivors, if it has that many agencies. The sample policy requires this value.
-pub const USUAL_SURVIVORS: u16 = 5;
+pub const DEFAULT_QUERY_SURVIVORS: u16 = 5;
 
 impl JobSpec {
     /// Builds the job that runs a query on the agencies' dataset. Its name is derived from the query, dataset and
@@ -32,7 +32,7 @@ impl JobSpec {
     ///
     /// # Errors
     /// As [`JobSpec::validate`].
-    pub fn question(
+    pub fn from_query(
         query: QuerySpec,
         dataset: &str,
         agencies: &[String],
@@ -40,7 +40,7 @@ impl JobSpec {
     ) -> Result<Self, SpecError> {
         let thresholds = SecureAggregationSpec::for_agencies(agencies.len());
         let all = u16::try_from(agencies.len()).unwrap_or(u16::MAX);
-        let min_survivors = thresholds.min_survivors.max(USUAL_SURVIVORS.min(all));
+        let min_survivors = thresholds.min_survivors.max(DEFAULT_QUERY_SURVIVORS.min(all));
         // The description of an invalid analysis is undefined.
         if query.analysis.is_some() {
             query.validate()?;
@@ -54,7 +54,7 @@ impl JobSpec {
             data: DataSpec::default(),
             model: ModelSpec::default(),
             training: TrainingSpec::default(),
-            privacy: PrivacySpec::of_question(&query, delta),
+            privacy: PrivacySpec::for_query(&query, delta),
             evaluation: None,
             fairness: None,
             repair: None,
@@ -107,11 +107,12 @@ impl JobSpec {
     /// Whether the job has the name of a different query. That matters because repeated queries look up stored answers
     /// by name.
     #[must_use]
-    pub fn has_name_of_another_question(&self) -> bool {
+    pub fn has_name_of_another_query(&self) -> bool {
         let hash = self.name.strip_prefix(PREFIX).unwrap_or_default();
-        let is_one = hash.len() == DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_query_name =
+            hash.len() == DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
         let own = self.query.as_ref().and_then(|query| self.name_for(query).ok());
-        is_one && own.as_ref() != Some(&self.name)
+        is_query_name && own.as_ref() != Some(&self.name)
     }
 
     /// Returns the author's description or, for a query, a generated one that the author cannot falsify.
@@ -137,7 +138,7 @@ impl JobSpec {
 
     /// Describes the job's query or analysis in plain words. The list is empty for a job that trains a model.
     #[must_use]
-    pub fn describe_question(&self) -> Vec<String> {
+    pub fn describe_query(&self) -> Vec<String> {
         self.query.iter().flat_map(|query| query.describe(&self.agencies)).collect()
     }
 
@@ -149,7 +150,7 @@ impl JobSpec {
     }
 
     /// Validates the query and checks that the job has no training sections.
-    pub(super) fn validate_question(&self, query: &QuerySpec) -> Result<(), SpecError> {
+    pub(super) fn validate_query(&self, query: &QuerySpec) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
         for (section, is_absent) in [
             ("data", is_default(&self.data)),
@@ -160,7 +161,7 @@ impl JobSpec {
             ("repair", self.repair.is_none()),
             ("card", self.card.is_none()),
         ] {
-            found.unless(
+            found.require(
                 is_absent,
                 section,
                 "is for jobs that train a model, and this one is a query",
@@ -169,21 +170,21 @@ impl JobSpec {
         let checked =
             query.validate().and_then(|()| query.analysis_shape(&self.agencies).map(drop));
         found.check(checked.map_err(|error| error.within("query")));
-        let privacy = PrivacySpec::of_question(query, self.privacy.delta);
+        let privacy = PrivacySpec::for_query(query, self.privacy.delta);
         if !(self.privacy.delta > 0.0 && self.privacy.delta < 0.01) {
-            found.say("privacy.delta", "must be in (0, 0.01)");
+            found.report("privacy.delta", "must be in (0, 0.01)");
         } else if self.privacy != privacy {
             let mode = privacy.mode.name();
             let problem = format!("mode {mode:?} and delta: all else follows from the query");
-            found.say("privacy", problem);
+            found.report("privacy", problem);
         }
-        found.end()
+        found.into_result()
     }
 }
 
 impl PrivacySpec {
     /// Derives a query's privacy section. Unused settings take their mode `none` values.
-    fn of_question(query: &QuerySpec, delta: f64) -> Self {
+    fn for_query(query: &QuerySpec, delta: f64) -> Self {
         let mode = if query.is_exact_analysis() {
             PrivacyMode::None
         } else if query.person.is_some() {

@@ -30,7 +30,7 @@ fn agencies() -> Vec<String> {
 
 #[test]
 fn a_question_is_a_job_without_data_model_and_training() {
-    let spec = JobSpec::question(by_port(), "flights", &agencies(), 1e-6).unwrap();
+    let spec = JobSpec::from_query(by_port(), "flights", &agencies(), 1e-6).unwrap();
     assert!(spec.name.starts_with("query-") && spec.name.len() == 18, "{}", spec.name);
     assert!(spec.description.starts_with("Of all rows, for each port"), "{}", spec.description);
     let text = canonical_json(&spec).unwrap();
@@ -40,14 +40,14 @@ fn a_question_is_a_job_without_data_model_and_training() {
         ["agencies", "dataset", "description", "name", "privacy", "query", "secure_aggregation"];
     assert_eq!(names, expected);
     assert_eq!(serde_json::from_str::<JobSpec>(&text).unwrap(), spec);
-    let other = JobSpec::question(by_port(), "trains", &agencies(), 1e-6).unwrap();
+    let other = JobSpec::from_query(by_port(), "trains", &agencies(), 1e-6).unwrap();
     assert_ne!(spec.name, other.name);
-    assert!(!spec.has_name_of_another_question());
+    assert!(!spec.has_name_of_another_query());
     let posing = JobSpec { name: spec.name, ..other };
-    assert!(posing.has_name_of_another_question());
+    assert!(posing.has_name_of_another_query());
     let trains = JobSpec { name: posing.name, ..manifest(JOB).spec };
-    assert!(trains.has_name_of_another_question());
-    assert!(!JobSpec::from_toml(ASKING).unwrap().has_name_of_another_question());
+    assert!(trains.has_name_of_another_query());
+    assert!(!JobSpec::from_toml(ASKING).unwrap().has_name_of_another_query());
 }
 
 #[test]
@@ -64,10 +64,10 @@ fn jobs_that_train_say_nothing_of_questions() {
 fn the_unit_is_that_of_the_question() {
     let person = Some(Person { column: "who".into(), records: 2 });
     let asked = QuerySpec { person, ..query() };
-    let spec = JobSpec::question(asked, "d", &agencies(), 1e-6).unwrap();
+    let spec = JobSpec::from_query(asked, "d", &agencies(), 1e-6).unwrap();
     assert_eq!((spec.unit(), spec.privacy.mode), (tributary_dp::Unit::Person, PrivacyMode::Person));
     assert_eq!(spec.person_column().map(String::as_str), Some("who"));
-    let rows = JobSpec::question(query(), "d", &agencies(), 1e-6).unwrap();
+    let rows = JobSpec::from_query(query(), "d", &agencies(), 1e-6).unwrap();
     assert_eq!((rows.unit(), rows.person_column()), (tributary_dp::Unit::Record, None));
     let mixed = JobSpec { privacy: spec.privacy, ..rows };
     assert!(mixed.validate().unwrap_err().to_string().contains("mode \"record\""));

@@ -15,7 +15,8 @@ fn mistakes(text: &str) -> Vec<String> {
 #[test]
 fn an_unknown_word_names_the_nearest_known_one() {
     let text = JOB.replace("learning_rate", "learning_rat");
-    let field = "training.learning_rat: unknown field `learning_rat`, did you mean `learning_rate`?";
+    let field =
+        "training.learning_rat: unknown field `learning_rat`, did you mean `learning_rate`?";
     assert_eq!(mistakes(&text), [field]);
     let text = JOB.replace("\"mlp\"", "\"mlpp\"");
     let family = "model.family: unknown variant `mlpp`, did you mean `mlp`?";

@@ -6,7 +6,7 @@ use tributary_secagg::MAX_ROSTER;
 
 use super::{
     DataSpec, JobSpec, Mistakes, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
-    TrainingSpec, check_agencies, defaults, settle::UsualSettings,
+    TrainingSpec, check_agencies, defaults, settle::DefaultSettings,
 };
 
 impl JobSpec {
@@ -17,10 +17,10 @@ impl JobSpec {
     pub fn from_toml(text: &str) -> Result<Self, SpecError> {
         tributary_settings::via_json::parse::<Self>(text)
             .map_err(further_mistakes)?
-            .filled(&defaults::Given::of(text))
+            .with_defaults(&defaults::ExplicitKeys::parse(text))
     }
 
-    fn filled(mut self, given: &defaults::Given<'_>) -> Result<Self, SpecError> {
+    fn with_defaults(mut self, given: &defaults::ExplicitKeys<'_>) -> Result<Self, SpecError> {
         defaults::fill(&mut self, given);
         self.validate()?;
         Ok(self)
@@ -29,12 +29,12 @@ impl JobSpec {
 
 /// Adds the validation errors of the parseable sections to the errors that prevented parsing the whole file.
 fn further_mistakes(unread: tributary_settings::SettingsError) -> SpecError {
-    let tributary_settings::SettingsError { mistakes, rest } = unread;
-    let mut found = Mistakes::of(mistakes);
+    let tributary_settings::SettingsError { mistakes, repaired: rest } = unread;
+    let mut found = Mistakes::new(mistakes);
     let text = toml::to_string(&rest).unwrap_or_default();
-    let given = defaults::Given::of(&text);
+    let given = defaults::ExplicitKeys::parse(&text);
     if let Ok(spec) = tributary_settings::via_json::from_table::<JobSpec>(&rest) {
-        found.check(spec.filled(&given).map(drop));
+        found.check(spec.with_defaults(&given).map(drop));
     } else {
         for result in [
             part(&rest, "agencies")
@@ -49,14 +49,16 @@ fn further_mistakes(unread: tributary_settings::SettingsError) -> SpecError {
                 .filter(|model: &ModelSpec| model.family().forest().is_none())
                 .map(|model| model.validate()),
             part(&rest, "training").map(|mut training: TrainingSpec| {
-                given.open(&ModelSpec::None).fill_training(&mut training, &UsualSettings::STAND_IN);
+                given
+                    .open(&ModelSpec::None)
+                    .fill_training(&mut training, &DefaultSettings::PLACEHOLDER);
                 training.validate()
             }),
             part(&rest, "privacy").filter(|privacy: &PrivacySpec| privacy.mode.is_private()).map(
                 |mut privacy| {
                     given
                         .open(&ModelSpec::None)
-                        .fill_privacy(&mut privacy, &UsualSettings::STAND_IN);
+                        .fill_privacy(&mut privacy, &DefaultSettings::PLACEHOLDER);
                     privacy.validate()
                 },
             ),
@@ -66,7 +68,7 @@ fn further_mistakes(unread: tributary_settings::SettingsError) -> SpecError {
             found.check(result.unwrap_or(Ok(())));
         }
     }
-    found.end().err().unwrap_or_else(|| SpecError::new("the file", "cannot be read"))
+    found.into_result().err().unwrap_or_else(|| SpecError::new("the file", "cannot be read"))
 }
 
 /// A part of a file, if it can be read by itself.

@@ -1,8 +1,8 @@
 //! Derived defaults. Rounds, optimiser, clip norm, sampling rate and measurement noise that a job file omits ("open"
 //! settings) are chosen from epsilon, the declared records and the model.
 //!
-//! A file is read before the record counts are known. Until [`JobSpec::settle`], the job holds the values for
-//! [`STAND_IN_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
+//! A file is read before the record counts are known. Until [`JobSpec::resolve_defaults`], the job holds the values for
+//! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
 
 mod measurements;
 mod networks;
@@ -16,7 +16,7 @@ use measurements::OpenNoise;
 use trees::OpenTreeSettings;
 
 /// Assumed records per agency until the declared counts are known.
-pub const STAND_IN_RECORDS: u64 = 10_000;
+pub const PLACEHOLDER_RECORDS: u64 = 10_000;
 
 /// L2 bound in mode `none`: records that reach it are rare, and vectors are still rounded finely.
 pub(super) const CLIP_NORM: f64 = 10.0;
@@ -26,7 +26,7 @@ pub(super) const SAMPLING_RATE: f64 = 1.0;
 
 /// The default hyperparameters of a job.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct UsualSettings {
+pub(super) struct DefaultSettings {
     pub rounds: u32,
     pub learning_rate: f32,
     pub final_learning_rate: Option<f32>,
@@ -36,9 +36,9 @@ pub(super) struct UsualSettings {
     pub sampling_rate: f64,
 }
 
-impl UsualSettings {
+impl DefaultSettings {
     /// Valid placeholder values, for validating one section alone.
-    pub const STAND_IN: Self = Self {
+    pub const PLACEHOLDER: Self = Self {
         rounds: 1,
         learning_rate: 1.0,
         final_learning_rate: None,
@@ -75,14 +75,14 @@ impl PartialEq for OpenSettings {
 
 impl OpenSettings {
     /// Finds the open settings. `lacks` reports whether the file omits a (section, key).
-    pub(super) fn of(model: &ModelSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
-        let said = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
+    pub(super) fn from_model(model: &ModelSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
+        let optimiser_keys = ["final_learning_rate", "momentum", "optimiser", "optimizer"];
         let forest = model.family().forest();
         let rule = ["learning_rate", "server", "local"];
         Self {
             rounds: lacks("training", "rounds"),
             learning_rate: lacks("training", "learning_rate"),
-            step: said.into_iter().chain(rule).all(|key| lacks("training", key)),
+            step: optimiser_keys.into_iter().chain(rule).all(|key| lacks("training", key)),
             clip_norm: lacks("privacy", "clip_norm"),
             sampling_rate: lacks("privacy", "sampling_rate"),
             calibration_rounds: lacks("training", "calibration_rounds")
@@ -95,7 +95,7 @@ impl OpenSettings {
 
     /// Finds the open settings of a whole job, including measurement noise.
     pub(super) fn from_job(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
-        Self { noise: OpenNoise::new(job, &lacks), ..Self::of(&job.model, &lacks) }
+        Self { noise: OpenNoise::new(job, &lacks), ..Self::from_model(&job.model, &lacks) }
     }
 
     /// Whether any default has yet to be derived.
@@ -133,27 +133,27 @@ impl OpenSettings {
     }
 
     /// Fills the open settings of the training section.
-    pub(super) fn fill_training(self, training: &mut TrainingSpec, usual: &UsualSettings) {
+    pub(super) fn fill_training(self, training: &mut TrainingSpec, defaults: &DefaultSettings) {
         if self.rounds {
-            training.rounds = usual.rounds;
+            training.rounds = defaults.rounds;
         }
         if self.learning_rate {
-            training.learning_rate = usual.learning_rate;
+            training.learning_rate = defaults.learning_rate;
         }
         if self.step {
-            training.final_learning_rate = usual.final_learning_rate;
-            training.momentum = usual.momentum;
-            training.optimiser = usual.optimiser;
+            training.final_learning_rate = defaults.final_learning_rate;
+            training.momentum = defaults.momentum;
+            training.optimiser = defaults.optimiser;
         }
     }
 
     /// Fills the open settings of the privacy section.
-    pub(super) fn fill_privacy(self, privacy: &mut PrivacySpec, usual: &UsualSettings) {
+    pub(super) fn fill_privacy(self, privacy: &mut PrivacySpec, defaults: &DefaultSettings) {
         if self.clip_norm {
-            privacy.clip_norm = usual.clip_norm;
+            privacy.clip_norm = defaults.clip_norm;
         }
         if self.sampling_rate {
-            privacy.sampling_rate = usual.sampling_rate;
+            privacy.sampling_rate = defaults.sampling_rate;
         }
     }
 }
@@ -161,9 +161,9 @@ impl OpenSettings {
 impl JobSpec {
     /// Chooses the open settings from the declared records and returns a description of the choices. Explicit settings
     /// are unchanged.
-    pub fn settle(&mut self, declared: &[u64]) -> Option<String> {
+    pub fn resolve_defaults(&mut self, declared: &[u64]) -> Option<String> {
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
-        let chosen = self.chosen();
+        let chosen = self.describe_defaults();
         self.open = OpenSettings::default();
         chosen
     }
@@ -188,14 +188,15 @@ impl JobSpec {
         toml::to_string(&file)
     }
 
-    /// Makes [`Self::settle`] choose only settings that software with this manifest version knows. What the job's file
-    /// says itself stays, even if it needs a newer version.
+    /// Makes [`Self::resolve_defaults`] choose only settings that software with this manifest version knows. What the
+    /// job's file says itself stays, even if it needs a newer version.
     pub fn limit_defaults_to(&mut self, version: u32) {
         self.open.before_thirteen = version < Version::THIRTEEN.number();
-        self.fill_open(STAND_IN_RECORDS.saturating_mul(self.agencies.len() as u64));
+        self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 
-    /// Makes [`Self::settle`] leave most of the budget to training, for a job that may run under a manifest version before
+    /// Makes [`Self::resolve_defaults`] leave most of the budget to training, for a job that may run under a manifest
+    /// version before
     /// 12. There the costs of evaluations and of training add up, where later versions charge the larger of both.
     pub fn assume_sequential_composition(&mut self) {
         self.open.noise.composes_sequentially = true;
@@ -207,7 +208,7 @@ impl JobSpec {
     pub fn inherit_defaults_from(&mut self, earlier: &Self) {
         if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
             self.open.trees.inherit(&mut self.model, &earlier.model);
-            self.fill_open(STAND_IN_RECORDS.saturating_mul(self.agencies.len() as u64));
+            self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
         }
     }
 
@@ -221,9 +222,9 @@ impl JobSpec {
 
     /// Returns a copy with its defaults resolved.
     #[must_use]
-    pub fn settled(&self, declared: &[u64]) -> Self {
+    pub fn with_resolved_defaults(&self, declared: &[u64]) -> Self {
         let mut job = self.clone();
-        job.settle(declared);
+        job.resolve_defaults(declared);
         job
     }
 
@@ -241,7 +242,7 @@ impl JobSpec {
     /// Copies the open settings from the resolved job that was run.
     pub fn take_open_from(&mut self, ran: &Self) {
         let (training, privacy) = (&ran.training, &ran.privacy);
-        let chosen = UsualSettings {
+        let chosen = DefaultSettings {
             rounds: training.rounds,
             learning_rate: training.learning_rate,
             final_learning_rate: training.final_learning_rate,
@@ -260,7 +261,7 @@ impl JobSpec {
     }
 
     /// Describes the chosen defaults in job file syntax.
-    fn chosen(&self) -> Option<String> {
+    fn describe_defaults(&self) -> Option<String> {
         let (training, privacy) = (&self.training, &self.privacy);
         let value = |(_, name): (&str, &str)| match name {
             "rounds" => Some(format!("rounds = {}", training.rounds)),
@@ -279,10 +280,10 @@ impl JobSpec {
             _ => Some(format!("sampling_rate = {:?}", privacy.sampling_rate)),
         };
         // Without noise, the privacy defaults are constants and not worth listing.
-        let tells =
+        let is_listed =
             |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
         let values: Vec<String> =
-            self.open.names().into_iter().filter(tells).filter_map(value).collect();
+            self.open.names().into_iter().filter(is_listed).filter_map(value).collect();
         let why = "follow from the model, epsilon and the declared records";
         (!values.is_empty()).then(|| format!("{} {why}", values.join(", ")))
     }
@@ -291,12 +292,12 @@ impl JobSpec {
     pub(super) fn fill_open(&mut self, records: u64) {
         trees::fill_model(self, records);
         if self.open.any() {
-            let usual = match &self.model {
+            let defaults = match &self.model {
                 ModelSpec::None => return,
-                ModelSpec::Trees(model) => trees::usual(self, model, records),
-                _ => networks::usual(self, records),
+                ModelSpec::Trees(model) => trees::default_settings(self, model, records),
+                _ => networks::default_settings(self, records),
             };
-            self.fill(&usual);
+            self.fill(&defaults);
             self.fill_calibration();
             networks::widen_clip_norm(self);
         }
@@ -313,9 +314,9 @@ impl JobSpec {
         }
     }
 
-    fn fill(&mut self, usual: &UsualSettings) {
-        self.open.fill_training(&mut self.training, usual);
-        self.open.fill_privacy(&mut self.privacy, usual);
+    fn fill(&mut self, defaults: &DefaultSettings) {
+        self.open.fill_training(&mut self.training, defaults);
+        self.open.fill_privacy(&mut self.privacy, defaults);
     }
 }
 

@@ -4,25 +4,25 @@
 //! The key quantity is the total step length, rounds times learning rate. Clipped gradients have norm at most 1, and a
 //! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
 //! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
-//! up to [`NOISE`]. Without privacy, the same limit prevents overfitting on small tables.
+//! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit prevents overfitting on small tables.
 
 use super::measurements::concentrated_mu;
-use super::{CLIP_NORM, JobSpec, SAMPLING_RATE, UsualSettings};
+use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE};
 use crate::family::ModelSpec;
 use crate::spec::{LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
 /// Noise that each weight may accumulate, as a standard deviation. Measured on tables of 5,000 to 50,000 records.
-const NOISE: f64 = 0.15;
+const MAX_WEIGHT_NOISE: f64 = 0.15;
 
 /// Mean learning rate for which rounds are planned.
-const RATE: f64 = 4.0;
+const PLANNED_RATE: f64 = 4.0;
 
 /// Maximum initial learning rate without momentum, for clipped and for unclipped gradients.
-const MOST: (f64, f64) = (16.0, 4.0);
+const MAX_RATE: (f64, f64) = (16.0, 4.0);
 
 /// Maximum effective learning rate for unclipped gradients with momentum: for binary or numeric labels, and for
 /// multiclass labels, whose classes share a gradient.
-const MOST_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
+const MAX_RATE_WITH_MOMENTUM: (f64, f64) = (10.0, 15.0);
 
 /// Momentum for training without noise, where it speeds convergence and damps oscillation (0.03 more accuracy on 12
 /// rodent species). With noise it accumulates the noise, which costs small tables more than it gains.
@@ -32,14 +32,14 @@ const MOMENTUM: f32 = 0.9;
 const ROUNDS: (f64, f64) = (100.0, 400.0);
 
 /// The final learning rate as a fraction of the first. The noise of the last steps remains in the model.
-const LAST: f64 = 0.1;
+const FINAL_RATE_FRACTION: f64 = 0.1;
 
 /// Batch size from which sampling error is small compared with the noise.
 const BATCH: f64 = 2000.0;
 
 /// Default hyperparameters for adapters. The base model needs little further training, and one text costs as much
 /// compute as thousands of table rows.
-struct Adapters {
+struct AdapterDefaults {
     /// Texts per round. Noise needs large batches.
     batch: f64,
     /// Expected passes over the data.
@@ -58,14 +58,28 @@ struct Adapters {
 /// are effectively normalised, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the
 /// number of steps limits the result more than the noise does, so batches are moderate and momentum is short
 /// (`accuracy.md` compares the settings).
-const WRITING: [Adapters; 2] = [
-    Adapters { batch: 16.0, passes: 1.0, rounds: 20.0, rate: 3e-3, momentum: 0.9, clip: CLIP_NORM },
-    Adapters { batch: 256.0, passes: 1.0, rounds: 24.0, rate: 1e-2, momentum: 0.5, clip: 0.05 },
+const GENERATION: [AdapterDefaults; 2] = [
+    AdapterDefaults {
+        batch: 16.0,
+        passes: 1.0,
+        rounds: 20.0,
+        rate: 3e-3,
+        momentum: 0.9,
+        clip: CLIP_NORM,
+    },
+    AdapterDefaults {
+        batch: 256.0,
+        passes: 1.0,
+        rounds: 24.0,
+        rate: 1e-2,
+        momentum: 0.5,
+        clip: 0.05,
+    },
 ];
 
 /// Defaults for classification, without and with noise.
-const LABELS: [Adapters; 2] = [
-    Adapters {
+const CLASSIFICATION: [AdapterDefaults; 2] = [
+    AdapterDefaults {
         batch: 64.0,
         passes: 3.0,
         rounds: 100.0,
@@ -73,13 +87,34 @@ const LABELS: [Adapters; 2] = [
         momentum: 0.9,
         clip: CLIP_NORM,
     },
-    Adapters { batch: 512.0, passes: 10.0, rounds: 60.0, rate: 5e-3, momentum: 0.9, clip: 1.0 },
+    AdapterDefaults {
+        batch: 512.0,
+        passes: 10.0,
+        rounds: 60.0,
+        rate: 5e-3,
+        momentum: 0.9,
+        clip: 1.0,
+    },
 ];
 
 /// Defaults for text pairs. A retrieval base model already does this task, so longer training would overfit.
-const PAIRS: [Adapters; 2] = [
-    Adapters { batch: 64.0, passes: 1.0, rounds: 40.0, rate: 2e-3, momentum: 0.9, clip: CLIP_NORM },
-    Adapters { batch: 512.0, passes: 3.0, rounds: 20.0, rate: 2e-3, momentum: 0.9, clip: 0.05 },
+const PAIRS: [AdapterDefaults; 2] = [
+    AdapterDefaults {
+        batch: 64.0,
+        passes: 1.0,
+        rounds: 40.0,
+        rate: 2e-3,
+        momentum: 0.9,
+        clip: CLIP_NORM,
+    },
+    AdapterDefaults {
+        batch: 512.0,
+        passes: 3.0,
+        rounds: 20.0,
+        rate: 2e-3,
+        momentum: 0.9,
+        clip: 0.05,
+    },
 ];
 
 /// Maximum default rounds for adapters.
@@ -92,40 +127,41 @@ const PLAIN_RATE: f32 = 0.5;
 const ADAPTIVE_RATE: f32 = 0.02;
 
 /// Returns the defaults for a job with this many records.
-pub(super) fn usual(job: &JobSpec, records: u64) -> UsualSettings {
+pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     let (privacy, training) = (&job.privacy, &job.training);
     let records = (records as f64).max(1.0);
     let adapters = match &job.model {
         ModelSpec::Encoder(model) if model.pairs => Some(&PAIRS),
-        ModelSpec::Encoder(model) if model.trains_adapters() => Some(&LABELS),
+        ModelSpec::Encoder(model) if model.trains_adapters() => Some(&CLASSIFICATION),
         ModelSpec::Transformers(model) if model.trains_head_alone() => None,
-        ModelSpec::Transformers(model) if model.task().has_head() => Some(&LABELS),
-        ModelSpec::Pretrained(_) | ModelSpec::Transformers(_) => Some(&WRITING),
+        ModelSpec::Transformers(model) if model.task().has_head() => Some(&CLASSIFICATION),
+        ModelSpec::Pretrained(_) | ModelSpec::Transformers(_) => Some(&GENERATION),
         _ => None,
     };
     if let Some(adapters) = adapters.filter(|_| training.local.is_none()) {
-        return of_adapters(job, records, adapters);
+        return adapter_defaults(job, records, adapters);
     }
-    let mut usual = match &job.model {
-        ModelSpec::Mlp(_) => of_tables(job, records),
+    let mut defaults = match &job.model {
+        ModelSpec::Mlp(_) => table_defaults(job, records),
         // A head alone is a regression on frozen features.
-        ModelSpec::Encoder(model) if model.trains_head_alone() => of_tables(job, records),
-        ModelSpec::Graph(model) if model.trains_head_alone() => of_tables(job, records),
-        ModelSpec::Transformers(model) if model.trains_head_alone() => of_tables(job, records),
-        other => of_family(other.family().name()),
+        ModelSpec::Encoder(model) if model.trains_head_alone() => table_defaults(job, records),
+        ModelSpec::Graph(model) if model.trains_head_alone() => table_defaults(job, records),
+        ModelSpec::Transformers(model) if model.trains_head_alone() => table_defaults(job, records),
+        other => family_defaults(other.family().name()),
     };
     if !privacy.mode.is_private() {
-        (usual.clip_norm, usual.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
+        (defaults.clip_norm, defaults.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
     }
     if training.local.is_some() {
         // The server takes the mean of the agencies' models as it is.
-        let step = UsualSettings { rounds: 30, learning_rate: 1.0, ..UsualSettings::STAND_IN };
-        return UsualSettings { clip_norm: usual.clip_norm, ..step };
+        let step =
+            DefaultSettings { rounds: 30, learning_rate: 1.0, ..DefaultSettings::PLACEHOLDER };
+        return DefaultSettings { clip_norm: defaults.clip_norm, ..step };
     }
-    if training.has_second_moment() && usual.optimiser == OptimiserKind::Sgd {
-        usual.learning_rate = ADAPTIVE_RATE;
+    if training.has_second_moment() && defaults.optimiser == OptimiserKind::Sgd {
+        defaults.learning_rate = ADAPTIVE_RATE;
     }
-    usual
+    defaults
 }
 
 /// Gives a private classifier on a table a wider clip norm, and a learning rate that is as much smaller. A gradient of the
@@ -148,70 +184,75 @@ pub(super) fn widen_clip_norm(job: &mut JobSpec) {
     }
 }
 
-fn of_tables(job: &JobSpec, records: f64) -> UsualSettings {
+fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     let training = &job.training;
-    let walk = NOISE * records * mu(job) * classes(job).sqrt();
+    let total_step = MAX_WEIGHT_NOISE * records * mu(job) * classes(job).sqrt();
     let rounds = match job.open.rounds {
-        true => (walk / RATE).clamp(ROUNDS.0, ROUNDS.1).round(),
+        true => (total_step / PLANNED_RATE).clamp(ROUNDS.0, ROUNDS.1).round(),
         false => f64::from(training.rounds.max(1)),
     };
     // Momentum lengthens every step.
-    let mean = walk / rounds;
-    let (falls, is_private) = (job.open.step, job.privacy.mode.is_private());
-    let first = if falls { 2.0 * mean / (1.0 + LAST) } else { mean };
-    let momentum = if falls && !is_private { MOMENTUM } else { training.momentum };
-    let most = match is_private {
-        true => MOST.0,
+    let mean = total_step / rounds;
+    let (decays, is_private) = (job.open.step, job.privacy.mode.is_private());
+    let first = if decays { 2.0 * mean / (1.0 + FINAL_RATE_FRACTION) } else { mean };
+    let momentum = if decays && !is_private { MOMENTUM } else { training.momentum };
+    let max_rate = match is_private {
+        true => MAX_RATE.0,
         false => {
-            let (two, several) = MOST_WITH_MOMENTUM;
-            let most = if classes(job) > 2.0 { several } else { two };
+            let (two, several) = MAX_RATE_WITH_MOMENTUM;
+            let max_rate = if classes(job) > 2.0 { several } else { two };
             // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
-            most.min(MOST.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
+            max_rate.min(MAX_RATE.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
         }
     };
-    let first = first.min(most) * f64::from(1.0 - momentum);
-    UsualSettings {
+    let first = first.min(max_rate) * f64::from(1.0 - momentum);
+    DefaultSettings {
         rounds: rounds as u32,
-        learning_rate: short(first) as f32,
-        final_learning_rate: falls.then(|| short(first * LAST) as f32),
+        learning_rate: round_to_two_digits(first) as f32,
+        final_learning_rate: decays
+            .then(|| round_to_two_digits(first * FINAL_RATE_FRACTION) as f32),
         momentum,
-        sampling_rate: short((BATCH / records).clamp(0.1, 1.0)),
-        ..UsualSettings::STAND_IN
+        sampling_rate: round_to_two_digits((BATCH / records).clamp(0.1, 1.0)),
+        ..DefaultSettings::PLACEHOLDER
     }
 }
 
-fn of_adapters(job: &JobSpec, records: f64, [plain, noisy]: &[Adapters; 2]) -> UsualSettings {
+fn adapter_defaults(
+    job: &JobSpec,
+    records: f64,
+    [plain, noisy]: &[AdapterDefaults; 2],
+) -> DefaultSettings {
     let is_private = job.privacy.mode.is_private();
-    let Adapters { batch, passes, rounds, rate, momentum, clip } =
+    let AdapterDefaults { batch, passes, rounds, rate, momentum, clip } =
         if is_private { noisy } else { plain };
     let is_adaptive = job.open.step || job.training.has_second_moment();
     let rate = if is_adaptive { *rate } else { PLAIN_RATE };
     let rounds = (passes * records / batch).clamp(*rounds, MAX_ADAPTER_ROUNDS).round();
     // A larger corpus gets larger batches, so that every text is still read once on average.
     let batch = if job.open.rounds { batch.max(records / MAX_ADAPTER_ROUNDS) } else { *batch };
-    UsualSettings {
+    DefaultSettings {
         rounds: rounds as u32,
         learning_rate: rate,
         final_learning_rate: Some(rate / 3.0),
         momentum: *momentum,
         optimiser: OptimiserKind::Adam,
         clip_norm: *clip,
-        sampling_rate: short((batch / records).min(1.0)),
+        sampling_rate: round_to_two_digits((batch / records).min(1.0)),
     }
 }
 
 /// Defaults for the other families, taken from the bundled example jobs.
-fn of_family(name: &str) -> UsualSettings {
-    let adam = |rounds, rate: f32| UsualSettings {
+fn family_defaults(name: &str) -> DefaultSettings {
+    let adam = |rounds, rate: f32| DefaultSettings {
         rounds,
         learning_rate: rate,
         final_learning_rate: Some(rate / 3.0),
         momentum: 0.9,
         optimiser: OptimiserKind::Adam,
         sampling_rate: 0.1,
-        ..UsualSettings::STAND_IN
+        ..DefaultSettings::PLACEHOLDER
     };
-    let sgd = |rate: f32, last: f32| UsualSettings {
+    let sgd = |rate: f32, last: f32| DefaultSettings {
         learning_rate: rate,
         final_learning_rate: Some(last),
         optimiser: OptimiserKind::Sgd,
@@ -219,7 +260,7 @@ fn of_family(name: &str) -> UsualSettings {
     };
     match name {
         "cnn" => sgd(0.5, 0.1),
-        "cox" => UsualSettings { clip_norm: 2.0, ..sgd(0.3, 0.05) },
+        "cox" => DefaultSettings { clip_norm: 2.0, ..sgd(0.3, 0.05) },
         "encoder" => adam(40, 0.03),
         "decoder" => adam(100, 0.01),
         _ => adam(100, 0.03),
@@ -250,7 +291,7 @@ fn classes(job: &JobSpec) -> f64 {
 }
 
 /// Rounds to two significant digits, for readability.
-fn short(value: f64) -> f64 {
+fn round_to_two_digits(value: f64) -> f64 {
     let text = format!("{value:.1e}");
     text.parse().unwrap_or(value)
 }

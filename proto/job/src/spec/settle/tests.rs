@@ -26,20 +26,25 @@ fn mode_epsilon_and_delta_are_enough() {
     assert!(spec.open.any());
     // The specification has valid values even before its defaults are derived.
     spec.validate().unwrap();
-    let (few, many) = (spec.settled(&[300; 5]), spec.settled(&[20_000; 5]));
+    let (few, many) =
+        (spec.with_resolved_defaults(&[300; 5]), spec.with_resolved_defaults(&[20_000; 5]));
     assert!(!few.open.any() && few.training.rounds < many.training.rounds, "{few:?}");
     assert!(few.training.learning_rate < many.training.learning_rate);
     assert!(few.privacy.sampling_rate > many.privacy.sampling_rate);
     for spec in [few, many] {
         Plan::expected(&spec, &[300; 5], false).unwrap();
         let file = toml::to_string(&spec).unwrap();
-        assert_eq!(JobSpec::from_toml(&file).unwrap().settled(&[7; 5]), spec, "numbers stay");
+        assert_eq!(
+            JobSpec::from_toml(&file).unwrap().with_resolved_defaults(&[7; 5]),
+            spec,
+            "numbers stay"
+        );
     }
 }
 
 #[test]
 fn what_is_given_stays_and_the_rest_fits_to_it() {
-    let chosen = |training, privacy| with(training, privacy).settled(&[2000; 5]);
+    let chosen = |training, privacy| with(training, privacy).with_resolved_defaults(&[2000; 5]);
     let all = chosen("", "");
     let rounds = chosen("rounds = 7", "");
     assert_eq!(rounds.training.rounds, 7);
@@ -55,14 +60,15 @@ fn what_is_given_stays_and_the_rest_fits_to_it() {
     assert!(adam.training.learning_rate < 0.1, "{:?}", adam.training);
     let mut shorter = with("", "");
     shorter.choose_rounds(9);
-    assert_eq!(shorter.settled(&[2000; 5]).training.rounds, 9);
+    assert_eq!(shorter.with_resolved_defaults(&[2000; 5]).training.rounds, 9);
 }
 
 #[test]
 fn steps_have_momentum_where_no_noise_gathers_in_it() {
     let exact = open().replace(PRIVACY, "mode = \"none\"\n");
     let step = |text: &str| {
-        let training = JobSpec::from_toml(text).unwrap().settled(&[20_000; 5]).training;
+        let training =
+            JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[20_000; 5]).training;
         (training.momentum, training.learning_rate)
     };
     assert_eq!(step(&exact), (0.9, 1.0), "as a step of 10 without it");
@@ -87,14 +93,17 @@ fn a_file_can_be_written_again_with_what_it_leaves_open() {
     let spec = with("seed = 4", "");
     let again = JobSpec::from_toml(&spec.to_toml().unwrap()).unwrap();
     for records in [300, 20_000] {
-        assert_eq!(again.settled(&[records; 5]), spec.settled(&[records; 5]));
+        assert_eq!(
+            again.with_resolved_defaults(&[records; 5]),
+            spec.with_resolved_defaults(&[records; 5])
+        );
     }
     let mut ran = again.clone();
-    ran.take_open_from(&spec.settled(&[300; 5]));
-    assert_eq!(ran, spec.settled(&[300; 5]));
-    let said = spec.clone().settle(&[300; 5]).unwrap();
+    ran.take_open_from(&spec.with_resolved_defaults(&[300; 5]));
+    assert_eq!(ran, spec.with_resolved_defaults(&[300; 5]));
+    let said = spec.clone().resolve_defaults(&[300; 5]).unwrap();
     assert!(said.contains("rounds = ") && said.contains("clip_norm = "), "{said}");
-    assert_eq!(JobSpec::from_toml(JOB).unwrap().settle(&[300; 5]), None);
+    assert_eq!(JobSpec::from_toml(JOB).unwrap().resolve_defaults(&[300; 5]), None);
 }
 
 #[test]
@@ -105,7 +114,7 @@ fn trees_need_no_more_and_have_room_for_other_rounds() {
     assert!(!file.contains("trees = "), "{file}");
     assert_eq!(JobSpec::from_toml(&file).unwrap(), spec);
     spec.choose_rounds(spec.training.rounds + 1);
-    spec.settle(&[1000; 5]);
+    spec.resolve_defaults(&[1000; 5]);
     Plan::expected(&spec, &[1000; 5], false).unwrap();
     assert_eq!(spec.privacy.sampling_rate, 1.0);
 }

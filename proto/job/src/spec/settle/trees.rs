@@ -1,7 +1,7 @@
 //! The default settings of boosted trees.
 
 use super::networks::mu;
-use super::{JobSpec, ModelSpec, UsualSettings};
+use super::{DefaultSettings, JobSpec, ModelSpec};
 use crate::family::trees::{self, Method, Trees};
 
 /// Typical Fisher information per record: the loss curvature at a positive rate of one in four.
@@ -20,7 +20,7 @@ pub(super) struct OpenTreeSettings {
     trees: bool,
     pub(super) histogram_bins: bool,
     /// `privacy.statistics_noise_multiplier`.
-    noise_of_counts: bool,
+    statistics_noise: bool,
 }
 
 impl OpenTreeSettings {
@@ -38,7 +38,7 @@ impl OpenTreeSettings {
             trees: model.trees == 0,
             histogram_bins: model.histogram_bins == 0
                 && (method || model.method == Method::Centred),
-            noise_of_counts: lacks("privacy", "statistics_noise_multiplier"),
+            statistics_noise: lacks("privacy", "statistics_noise_multiplier"),
         }
     }
 
@@ -56,7 +56,7 @@ impl OpenTreeSettings {
             (self.trees || room_follows, "model", "trees"),
             (self.histogram_bins, "model", "histogram_bins"),
             (true, "model", "columns"),
-            (self.noise_of_counts, "privacy", "statistics_noise_multiplier"),
+            (self.statistics_noise, "privacy", "statistics_noise_multiplier"),
         ] {
             if let Some(section) = super::section(file, section).filter(|_| is_open) {
                 section.remove(key);
@@ -77,7 +77,7 @@ impl OpenTreeSettings {
             return;
         };
         self.copy(chosen, trees);
-        if self.noise_of_counts {
+        if self.statistics_noise {
             job.privacy.statistics_noise_multiplier = ran.privacy.statistics_noise_multiplier;
         }
     }
@@ -119,31 +119,32 @@ pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     let ModelSpec::Trees(model) = &mut job.model else { return };
     open.copy(&Trees { method, ..Trees::default() }, model);
     let method = model.method;
-    if open.noise_of_counts {
-        job.privacy.statistics_noise_multiplier = trees::noise_of_counts(&job.privacy, method);
+    if open.statistics_noise {
+        job.privacy.statistics_noise_multiplier =
+            trees::default_statistics_noise(&job.privacy, method);
     }
     if job.open.rounds {
         job.training.rounds = rounds(job, method, records);
     }
-    trees::fill(job, records);
+    trees::fill_defaults(job, records);
 }
 
 /// Returns the training defaults of a job whose model section is complete. Every round uses all records.
-pub(super) fn usual(job: &JobSpec, trees: &Trees, records: u64) -> UsualSettings {
+pub(super) fn default_settings(job: &JobSpec, trees: &Trees, records: u64) -> DefaultSettings {
     let rounds = job.training.rounds;
     let learning_rate = match trees.method {
         Method::Greedy => greedy_learning_rate(job, records),
         Method::Random | Method::Centred => 1.0,
     };
-    let clip_norm = trees.norm(job.data.output_width());
-    UsualSettings { rounds, learning_rate, clip_norm, ..UsualSettings::STAND_IN }
+    let clip_norm = trees.default_clip_norm(job.data.output_width());
+    DefaultSettings { rounds, learning_rate, clip_norm, ..DefaultSettings::PLACEHOLDER }
 }
 
 /// Short steps overfit a small table less, and are safer without early stopping. A large table bears long ones, which save
 /// rounds. Several classes converge slowly, and a job with few rounds needs long steps whatever its table.
 fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
     let by_size = match records {
-        _ if !selects(job) => 0.5,
+        _ if !selects_model(job) => 0.5,
         20_000.. => 1.5,
         _ if records >= 10_000 || job.data.output_width() > 1 => 1.0,
         _ => 0.5,
@@ -155,7 +156,7 @@ fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
 fn rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
     let information = INFORMATION * records as f64;
     match method {
-        Method::Greedy if selects(job) => MAX_GREEDY_ROUNDS,
+        Method::Greedy if selects_model(job) => MAX_GREEDY_ROUNDS,
         Method::Greedy => (1.5 * (records as f64).sqrt()).clamp(50.0, 400.0) as u32,
         _ if !job.privacy.mode.is_private() => 300,
         _ if mu(job) * information >= 2000.0 => 200,
@@ -163,6 +164,6 @@ fn rounds(job: &JobSpec, method: Method, records: u64) -> u32 {
     }
 }
 
-fn selects(job: &JobSpec) -> bool {
+fn selects_model(job: &JobSpec) -> bool {
     job.evaluation.is_some_and(|evaluation| evaluation.selects_model())
 }

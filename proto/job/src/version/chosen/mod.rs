@@ -3,19 +3,19 @@
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
 use crate::spec::{JobSpec, ModelSpec, TextSpec};
-use crate::version::{Version, has_parts, has_target, needs};
+use crate::version::{Version, has_holdout_split, has_target, needs};
 
 impl Version {
     /// Returns the version for a job if all agencies run the newest software. Later versions would change nothing for
     /// it.
     #[must_use]
-    pub fn newest_for(spec: &JobSpec, declared: &[u64], goes_on: bool) -> Self {
-        Self::known_for(spec, declared, goes_on, Self::NEWEST.number())
+    pub fn newest_for(spec: &JobSpec, declared: &[u64], is_continuation: bool) -> Self {
+        Self::known_for(spec, declared, is_continuation, Self::NEWEST.number())
     }
 
     /// Returns the version for a job if all agencies support versions up to `known`.
     #[must_use]
-    pub fn known_for(spec: &JobSpec, declared: &[u64], goes_on: bool, known: u32) -> Self {
+    pub fn known_for(spec: &JobSpec, declared: &[u64], is_continuation: bool, known: u32) -> Self {
         let is_known = |version: &Self| version.number() <= known;
         let adapts = spec.privacy.mode.is_private() && spec.secure_aggregation.adapts_attempts();
         // From version 13 on, a long answer leaves room for its prompt, and the card names the base.
@@ -32,55 +32,72 @@ impl Version {
             if is_known(&Self::TWELVE) && declared.iter().any(|rows| *rows > MAX_RECORDS_PER_NODE) {
                 return Self::TWELVE;
             }
-            return Some(Self::WITH_DAYS)
+            return Some(Self::WITH_DATES)
                 .filter(is_known)
-                .unwrap_or(Self::usual_for(spec, goes_on));
+                .unwrap_or(Self::default_for(spec, is_continuation));
         }
-        if is_known(&Self::TWELVE) && has_parts(spec) {
+        if is_known(&Self::TWELVE) && has_holdout_split(spec) {
             return Self::TWELVE;
         }
-        if is_known(&Self::BY_LOSSES) && has_target(spec) {
-            return Self::BY_LOSSES;
+        if is_known(&Self::WITH_LOSS_ACCOUNTANT) && has_target(spec) {
+            return Self::WITH_LOSS_ACCOUNTANT;
         }
-        let usual = Self::usual_for(spec, goes_on);
-        let needs_room = || lacks_room(spec, declared, usual, goes_on);
-        Some(Self::WITH_ROOM).filter(is_known).filter(|_| needs_room()).unwrap_or(usual)
+        let default = Self::default_for(spec, is_continuation);
+        let needs_room = || lacks_headroom(spec, declared, default, is_continuation);
+        Some(Self::WITH_HEADROOM).filter(is_known).filter(|_| needs_room()).unwrap_or(default)
     }
 
-    /// Whether a job must wait until all agencies support [`Self::WITH_ROOM`], because clamped counts would corrupt its
-    /// model or fairness verdict. If only reported metrics would be wrong, the job runs with a warning.
+    /// Whether a job must wait until all agencies support [`Self::WITH_HEADROOM`], because clamped counts would corrupt
+    /// its model or fairness verdict. If only reported metrics would be wrong, the job runs with a warning.
     #[must_use]
-    pub fn needs_room(spec: &JobSpec, declared: &[u64], goes_on: bool) -> bool {
-        misleads(spec, declared, Self::usual_for(spec, goes_on), goes_on)
+    pub fn needs_headroom(spec: &JobSpec, declared: &[u64], is_continuation: bool) -> bool {
+        clamps_decisive_counts(
+            spec,
+            declared,
+            Self::default_for(spec, is_continuation),
+            is_continuation,
+        )
     }
 }
 
-/// Whether a job's counts may be clamped under a version without [`Version::makes_room`].
-fn lacks_room(spec: &JobSpec, declared: &[u64], version: Version, goes_on: bool) -> bool {
-    !without_room(spec, declared, version, goes_on).is_empty()
+/// Whether a job's counts may be clamped under a version without [`Version::has_headroom`].
+fn lacks_headroom(
+    spec: &JobSpec,
+    declared: &[u64],
+    version: Version,
+    is_continuation: bool,
+) -> bool {
+    !operations_without_headroom(spec, declared, version, is_continuation).is_empty()
 }
 
 /// Whether clamping would affect feature standardisation or the fairness verdict.
 ///
 /// A column without missing values has a count equal to the number of records. If that count is clamped and the sum is
 /// not, the mean is off by many standard deviations.
-fn misleads(spec: &JobSpec, declared: &[u64], version: Version, goes_on: bool) -> bool {
-    without_room(spec, declared, version, goes_on).iter().any(|kind| kind.decides())
-}
-
-fn without_room(
+fn clamps_decisive_counts(
     spec: &JobSpec,
     declared: &[u64],
     version: Version,
-    goes_on: bool,
+    is_continuation: bool,
+) -> bool {
+    operations_without_headroom(spec, declared, version, is_continuation)
+        .iter()
+        .any(|kind| kind.has_decisive_counts())
+}
+
+fn operations_without_headroom(
+    spec: &JobSpec,
+    declared: &[u64],
+    version: Version,
+    is_continuation: bool,
 ) -> Vec<Operation> {
     let mut spec = spec.clone();
     // The noise of training makes no difference here, and takes long to solve for.
     spec.privacy.noise_multiplier = Some(0.1);
-    let Ok(plan) = Plan::derive(&spec, declared, version, goes_on, [0; 32]) else {
+    let Ok(plan) = Plan::derive(&spec, declared, version, is_continuation, [0; 32]) else {
         return Vec::new();
     };
-    let lacking = plan.releases().filter(|planned| !planned.has_room());
+    let lacking = plan.releases().filter(|planned| !planned.has_headroom());
     lacking.map(|planned| planned.operation).collect()
 }
 

@@ -38,10 +38,10 @@ const SHARES: [(Operation, f64); 5] = [
 ];
 
 /// The warning for a round in which every agency adds either the maximum or zero to the first coordinate.
-fn said(operation: &OperationPlan, agencies: usize, is_full: bool) -> Option<String> {
+fn warning(operation: &OperationPlan, agencies: usize, is_full: bool) -> Option<String> {
     let mut sum = vec![0; operation.vector_len as usize];
     sum[0] = if is_full { agencies as i64 * operation.clamp() } else { 0 };
-    operation.cut_off(&operation.to_lanes(&sum))
+    operation.clamping_warning(&operation.to_lanes(&sum))
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn before_version_9_counts_without_room_are_told_and_others_are_not() {
     spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
     let [small, large] = [100_000, 1_000_000].map(|records| plan(&spec, records, Version::FRESH));
     for kind in [Operation::Evaluation, Operation::Statistics] {
-        let of = |plan: &Plan, is_full| said(plan.of(kind).unwrap(), 100, is_full);
+        let of = |plan: &Plan, is_full| warning(plan.for_operation(kind).unwrap(), 100, is_full);
         let found = of(&large, true).unwrap();
         let wanted = format!(
             "figures of the {} may be wrong, because counts were cut off: with 100 agencies",
@@ -61,9 +61,9 @@ fn before_version_9_counts_without_room_are_told_and_others_are_not() {
         assert_eq!(of(&large, false), None, "{kind:?}: no value is that large");
         assert_eq!(of(&small, true), None, "{kind:?}: no table is that large");
     }
-    assert_eq!(said(large.main(), 100, true), None);
+    assert_eq!(warning(large.main(), 100, true), None);
     let newest = |records| Version::known_for(&spec, &[records; 100], false, 10);
-    assert_eq!([100_000, 1_000_000].map(newest), [Version::FRESH, Version::WITH_ROOM]);
+    assert_eq!([100_000, 1_000_000].map(newest), [Version::FRESH, Version::WITH_HEADROOM]);
 }
 
 /// Modes `silo` and `none` always had enough headroom.
@@ -73,10 +73,10 @@ fn jobs_that_protect_agencies_or_nothing_need_no_other_version() {
     for (mode, most) in [(PrivacyMode::Silo, 1.0), (PrivacyMode::None, records as f64)] {
         let spec = job(mode, 2000);
         let plan = plan(&spec, records, Version::NEWEST_WITH_GROUPS);
-        for planned in SHARES.map(|(kind, _)| plan.of(kind).unwrap()) {
+        for planned in SHARES.map(|(kind, _)| plan.for_operation(kind).unwrap()) {
             let kind = planned.operation;
             assert!(planned.clamp() as f64 >= planned.scale() * most, "{mode:?}: {kind:?}");
-            assert_eq!(said(planned, 2000, true), None, "{mode:?}: {kind:?}");
+            assert_eq!(warning(planned, 2000, true), None, "{mode:?}: {kind:?}");
         }
         let newest = Version::known_for(&spec, &[records; 2000], false, 12);
         assert_eq!(newest, Version::NEWEST_WITH_GROUPS, "{mode:?}");
@@ -89,7 +89,7 @@ fn a_job_needs_room_where_its_model_or_the_verdict_on_it_would_be_wrong() {
     let needs = |text: &str, records, goes_on| {
         let mut spec = JobSpec::from_toml(text).unwrap();
         spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
-        Version::needs_room(&spec, &[records; 100], goes_on)
+        Version::needs_headroom(&spec, &[records; 100], goes_on)
     };
     let unscaled = |text: &str| text.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
     let fair = unscaled(&crate::fairness::tests::text(""));
@@ -119,8 +119,8 @@ fn all_rows_of_a_question_count_also_where_a_person_has_several() {
         answer = { columns = [{ name = "n", formula = { rows = { table = 0 } } }] }
     "#;
     let spec = JobSpec::from_toml(question).unwrap();
-    let plan = plan(&spec, 20_000, Version::ASKING);
-    assert_eq!(said(plan.main(), 5, true), None);
+    let plan = plan(&spec, 20_000, Version::WITH_QUERIES);
+    assert_eq!(warning(plan.main(), 5, true), None);
 }
 
 proptest! {
@@ -132,16 +132,16 @@ proptest! {
         let records = (10.0_f64.powf(log_records) as u64).min(MAX_RECORDS_PER_NODE);
         let mode = if persons { PrivacyMode::Person } else { PrivacyMode::Record };
         let spec = job(mode, agencies);
-        let plan = plan(&spec, records, Version::WITH_ROOM);
+        let plan = plan(&spec, records, Version::WITH_HEADROOM);
         for (kind, share) in SHARES {
-            let planned = plan.of(kind).unwrap();
+            let planned = plan.for_operation(kind).unwrap();
             let mean = share * planned.sampling_rate() * records as f64;
             // A person's records come together, up to the norm.
             let each = if persons { planned.clip_norm() } else { 1.0 };
             let most = (mean + 6.0 * (each * mean).sqrt()).min(records as f64);
             let room = planned.clamp() as f64 / planned.scale();
             prop_assert!(room >= most, "{kind:?}: {room} for {most}");
-            prop_assert_eq!(said(planned, agencies, true), None);
+            prop_assert_eq!(warning(planned, agencies, true), None);
         }
     }
 }
@@ -149,7 +149,7 @@ proptest! {
 #[test]
 fn a_question_is_over_as_many_rows_as_fit_the_lanes_where_all_know_version_12() {
     let agencies = ["a", "b", "c"].map(str::to_owned);
-    let spec = JobSpec::question(crate::query::tests::spec(), "d", &agencies, 1e-6).unwrap();
+    let spec = JobSpec::from_query(crate::query::tests::spec(), "d", &agencies, 1e-6).unwrap();
     let derive = |rows: u64, known: u32| {
         let version = Version::known_for(&spec, &[5, rows, 5], false, known);
         Plan::derive(&spec, &[5, rows, 5], version, false, [0; 32]).map(|_| version.number())

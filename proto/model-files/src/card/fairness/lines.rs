@@ -3,7 +3,7 @@
 use std::fmt;
 
 use tributary_job::evaluation::Interval;
-use tributary_job::fairness::{Checked, GateLine, Metric, Verdict};
+use tributary_job::fairness::{GateLine, GateResult, Metric, Verdict};
 use tributary_job::spec::printable;
 
 use super::Fairness;
@@ -23,7 +23,7 @@ pub struct Line {
 impl Fairness {
     /// Returns the verdict as a sentence without a full stop.
     #[must_use]
-    pub fn in_a_sentence(&self) -> &'static str {
+    pub fn verdict_sentence(&self) -> &'static str {
         match self.verdict() {
             Some(Verdict::Pass) => "The model treats groups as alike as its job asks",
             Some(Verdict::Fail) => "The model does not treat groups as alike as its job asks",
@@ -36,7 +36,7 @@ impl Fairness {
 
     /// Returns a multiple-testing warning; `None` if there were no earlier jobs.
     #[must_use]
-    pub fn about_earlier(&self) -> Option<String> {
+    pub fn earlier_jobs_warning(&self) -> Option<String> {
         let jobs = match self.earlier {
             0 => return None,
             1 => "One job".to_owned(),
@@ -51,45 +51,47 @@ impl Fairness {
     /// Describes each gate criterion, in the job's order.
     #[must_use]
     pub fn lines(&self) -> Vec<Line> {
-        let of = |checked: &Checked| {
-            checked.lines.iter().map(|line| Line::of(checked, line)).collect::<Vec<_>>()
+        let describe = |checked: &GateResult| {
+            checked.lines.iter().map(|line| Line::new(checked, line)).collect::<Vec<_>>()
         };
-        self.checked.as_ref().map(of).unwrap_or_default()
+        self.checked.as_ref().map(describe).unwrap_or_default()
     }
 }
 
 impl Line {
-    fn of(checked: &Checked, line: &GateLine) -> Self {
+    fn new(checked: &GateResult, line: &GateLine) -> Self {
         let (metric, by) = (line.line.metric, &line.line.by);
         let (kind, allowed) = match (line.line.difference, line.line.ratio) {
-            (_, Some(least)) => ("ratio", format!("at least {least}")),
-            (most, None) => ("difference", format!("at most {}", most.unwrap_or_default())),
+            (_, Some(min_ratio)) => ("ratio", format!("at least {min_ratio}")),
+            (max_difference, None) => {
+                ("difference", format!("at most {}", max_difference.unwrap_or_default()))
+            }
         };
         let found = match (&line.groups, &line.value) {
             (Some((low, high)), Some(Interval { value, low: from, high: to })) => {
-                let of = |group: &str| match figure(checked, by, group, metric) {
+                let describe = |group: &str| match group_value(checked, by, group, metric) {
                     Some(figure) => format!("{group} {figure:.3}"),
                     None => group.to_owned(),
                 };
-                let (high, low) = (of(high), of(low));
+                let (high, low) = (describe(high), describe(low));
                 format!("{high}, {low}; {kind} {value:.3} ({from:.3} to {to:.3})")
             }
             _ => format!("{kind} not known"),
         };
         let remedy = (line.verdict == Verdict::Inconclusive).then(|| printable(&line.why));
-        let text = format!("{} by {by}: {found}, {allowed}", in_words(metric));
+        let text = format!("{} by {by}: {found}, {allowed}", metric_label(metric));
         Self { verdict: line.verdict, text: printable(&text), remedy }
     }
 }
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.text, in_a_word(self.verdict))
+        write!(f, "{}: {}", self.text, verdict_name(self.verdict))
     }
 }
 
 /// Returns a verdict's JSON name.
-pub(super) fn in_a_word(verdict: Verdict) -> &'static str {
+pub(super) fn verdict_name(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Pass => "pass",
         Verdict::Inconclusive => "inconclusive",
@@ -98,11 +100,11 @@ pub(super) fn in_a_word(verdict: Verdict) -> &'static str {
 }
 
 /// Returns a metric's display name.
-pub(super) fn in_words(metric: Metric) -> String {
+pub(super) fn metric_label(metric: Metric) -> String {
     metric.name().replace('_', " ")
 }
 
-fn figure(checked: &Checked, by: &str, group: &str, metric: Metric) -> Option<f64> {
+fn group_value(checked: &GateResult, by: &str, group: &str, metric: Metric) -> Option<f64> {
     let column = checked.figures.iter().find(|figures| figures.column == by)?;
     let group = column.groups.iter().find(|figures| figures.name == group)?;
     group.figures.get(&metric).map(|figure| figure.value)

@@ -11,10 +11,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tributary_job::fairness::{Attribution, Checked, Verdict};
+use tributary_job::fairness::{Attribution, GateResult, Verdict};
 use tributary_job::spec::printable;
 use tributary_job::{Job, ModelState};
-use tributary_render::{Text, literal};
+use tributary_render::{Text, escape_markdown};
 
 pub use lines::Line;
 
@@ -24,7 +24,7 @@ pub use lines::Line;
 pub struct Fairness {
     /// Verdict and metrics; absent if the job ended before its fairness round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub checked: Option<Checked>,
+    pub checked: Option<GateResult>,
     /// Probability from which a record is predicted positive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub threshold: Option<f64>,
@@ -56,12 +56,12 @@ pub struct Waiver {
 impl Fairness {
     /// Derives the results from a job's state; `None` if the job compares no groups.
     #[must_use]
-    pub fn of(job: &Job, state: &ModelState) -> Option<Self> {
-        Some(Self { attribution: job.attribution(state), ..Self::of_card(job, state)? })
+    pub fn from_state(job: &Job, state: &ModelState) -> Option<Self> {
+        Some(Self { attribution: job.attribution(state), ..Self::for_card(job, state)? })
     }
 
     /// Derives the results without the attribution, which names agencies.
-    pub(super) fn of_card(job: &Job, state: &ModelState) -> Option<Self> {
+    pub(super) fn for_card(job: &Job, state: &ModelState) -> Option<Self> {
         let threshold = Some(job.spec().fairness.as_ref()?.threshold);
         Some(Self { checked: job.fairness(state), threshold, ..Self::default() })
     }
@@ -80,7 +80,7 @@ impl Fairness {
 
     /// Whether the aggregator may release the model: it passed or has a waiver.
     #[must_use]
-    pub fn may_leave(&self) -> bool {
+    pub fn may_release(&self) -> bool {
         self.passes() || self.waiver.is_some()
     }
 
@@ -90,23 +90,26 @@ impl Fairness {
     }
 
     /// Describes the waiver and earlier jobs. `is_released` selects the wording for readers who already have the model.
-    fn stated(&self, has_left: bool) -> impl Iterator<Item = Text> {
-        let leaves = if has_left { "It left" } else { "The model may leave" };
-        let waiver = self.waiver.as_ref().map(|waiver| literal(&waiver.to_string()));
+    fn stated_notes(&self, is_released: bool) -> impl Iterator<Item = Text> {
+        let leaves = if is_released { "It left" } else { "The model may leave" };
+        let waiver = self.waiver.as_ref().map(|waiver| escape_markdown(&waiver.to_string()));
         let waiver = waiver.map(|waiver| format!("**{leaves} all the same**: {waiver}"));
-        waiver.map(Text::marked).into_iter().chain(self.about_earlier().map(Text::from))
+        waiver
+            .map(Text::from_markdown)
+            .into_iter()
+            .chain(self.earlier_jobs_warning().map(Text::from))
     }
 
     /// Returns the verdict and any waiver as one line.
     #[must_use]
-    pub fn in_a_line(&self) -> String {
+    pub fn summary_line(&self) -> String {
         let waiver = self.waiver.as_ref().map(|waiver| format!("; {waiver}"));
-        format!("{}{}", self.in_a_sentence(), waiver.unwrap_or_default())
+        format!("{}{}", self.verdict_sentence(), waiver.unwrap_or_default())
     }
 
     /// Returns a short form of the verdict and waiver. Takes raw JSON so that fields from newer versions are tolerated.
     #[must_use]
-    pub fn in_short(json: &Value) -> String {
+    pub fn summarise_json(json: &Value) -> String {
         let text = |place: &str| json.pointer(place).and_then(Value::as_str);
         let waiver = text("/waiver/by").map(|by| format!(", let out by {by}"));
         let verdict = text("/checked/verdict").unwrap_or("never compared");
@@ -117,13 +120,13 @@ impl Fairness {
     pub(crate) fn mitigation(&self) -> String {
         match &self.waiver {
             Some(waiver) => format!("The model left all the same: {waiver}"),
-            None => format!("{}.", self.in_a_sentence()),
+            None => format!("{}.", self.verdict_sentence()),
         }
     }
 
     /// Returns a caveat on claims that verification cannot prove; `None` if the model passed without a waiver.
     #[must_use]
-    pub fn not_checked(&self) -> Option<String> {
+    pub fn verification_caveat(&self) -> Option<String> {
         match &self.waiver {
             Some(waiver) => Some(format!(
                 "NOT CHECKED, the card's word alone: {waiver}\nIf so, the aggregator's own record has it, too \
@@ -147,8 +150,8 @@ impl Waiver {
 
 impl fmt::Display for Waiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let said = format!("{} let it out on {}, because: {}", self.by, self.day(), self.reason);
-        write!(f, "{}", printable(&said))
+        let message = format!("{} let it out on {}, because: {}", self.by, self.day(), self.reason);
+        write!(f, "{}", printable(&message))
     }
 }
 

@@ -3,59 +3,59 @@
 use std::fmt;
 
 use tributary_job::evaluation::Interval;
-use tributary_job::fairness::{Checked, GateSpec, GroupFigures};
+use tributary_job::fairness::{GateResult, GateSpec, GroupFigures};
 use tributary_job::spec::printable;
 use tributary_render::groups::{Bar, bars};
-use tributary_render::{Section, Text, in_lines, literal};
+use tributary_render::{Section, Text, escape_markdown, format_sections};
 
-use super::lines::in_a_word;
+use super::lines::verdict_name;
 use super::{Fairness, Line};
 
 impl Fairness {
     /// Returns the model card's section. Verdicts are not emphasised, because stored cards are compared with this text.
-    pub(in crate::card) fn on_card(&self) -> Section {
-        self.groups_with(true, str::to_owned)
+    pub(in crate::card) fn card_section(&self) -> Section {
+        self.groups_section(true, str::to_owned)
     }
 
     /// Returns all sections, including the attribution, which names agencies.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
-        let groups = self.groups_with(false, |word| format!("**{word}**"));
-        let agencies = self.agencies().zip(self.about_agencies());
+        let groups = self.groups_section(false, |word| format!("**{word}**"));
+        let agencies = self.attribution_table().zip(self.attribution_explanation());
         let agencies = agencies.map(|(table, [about, limits])| {
-            Section::new(table.title.clone()).say(about).table(table).say(limits)
+            Section::new(table.title.clone()).paragraph(about).table(table).paragraph(limits)
         });
         [groups].into_iter().chain(agencies).collect()
     }
 
-    fn groups_with(&self, has_left: bool, verdict: impl Fn(&str) -> String) -> Section {
+    fn groups_section(&self, is_released: bool, verdict: impl Fn(&str) -> String) -> Section {
         let line = |line: Line| {
-            let remedy = line.remedy.map(|remedy| format!(" ({})", literal(&remedy)));
-            let verdict = verdict(in_a_word(line.verdict));
-            Text::marked(format!(
+            let remedy = line.remedy.map(|remedy| format!(" ({})", escape_markdown(&remedy)));
+            let verdict = verdict(verdict_name(line.verdict));
+            Text::from_markdown(format!(
                 "{}: {verdict}{}",
-                literal(&line.text),
+                escape_markdown(&line.text),
                 remedy.unwrap_or_default()
             ))
         };
         let section = Section::new("Groups of people")
-            .say(Text::marked(format!("**{}.**", self.in_a_sentence())))
-            .say_all(self.stated(has_left))
+            .paragraph(Text::from_markdown(format!("**{}.**", self.verdict_sentence())))
+            .paragraphs(self.stated_notes(is_released))
             .list(self.lines().into_iter().map(line))
-            .drawings(self.checked.iter().flat_map(drawings))
-            .say(self.about_groups().unwrap_or_default());
-        self.groups().into_iter().fold(section, Section::table)
+            .drawings(self.checked.iter().flat_map(bar_charts))
+            .paragraph(self.groups_explanation().unwrap_or_default());
+        self.group_tables().into_iter().fold(section, Section::table)
     }
 }
 
 impl fmt::Display for Fairness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&in_lines(&self.sections()))
+        f.write_str(&format_sections(&self.sections()))
     }
 }
 
 /// Draws one bar chart per distinct metric and group column in the gate.
-fn drawings(checked: &Checked) -> Vec<(String, String)> {
+fn bar_charts(checked: &GateResult) -> Vec<(String, String)> {
     let mut drawn: Vec<(String, String)> = Vec::new();
     for GateSpec { metric, by, .. } in checked.lines.iter().map(|line| &line.line) {
         let label = printable(&format!("{} by {by}", metric.name().replace('_', " ")));

@@ -6,21 +6,21 @@ use tributary_job::fairness::{AgencyPart, Attribution, GroupFigure, GroupFigures
 use tributary_render::Table;
 
 use super::Fairness;
-use super::lines::in_words;
-use crate::card::text::within;
+use super::lines::metric_label;
+use crate::card::text::format_with_margin;
 
 /// Placeholder for a metric that is indistinguishable from noise.
 const UNKNOWN: &str = "-";
 
 impl Fairness {
     /// Returns one table per group column, with each group's metrics and 95 % intervals.
-    pub(super) fn groups(&self) -> Vec<Table> {
+    pub(super) fn group_tables(&self) -> Vec<Table> {
         let figures = self.checked.as_ref().map(|checked| &checked.figures[..]);
-        figures.unwrap_or_default().iter().map(of_groups).collect()
+        figures.unwrap_or_default().iter().map(build_group_table).collect()
     }
 
     /// Explains the group metrics and their limitations.
-    pub(super) fn about_groups(&self) -> Option<String> {
+    pub(super) fn groups_explanation(&self) -> Option<String> {
         self.checked.as_ref()?;
         let chosen = self.threshold.map(|threshold| {
             format!(
@@ -38,12 +38,12 @@ impl Fairness {
     }
 
     /// Returns the attribution table.
-    pub(super) fn agencies(&self) -> Option<Table> {
-        self.attribution.as_ref().map(of_agencies)
+    pub(super) fn attribution_table(&self) -> Option<Table> {
+        self.attribution.as_ref().map(build_attribution_table)
     }
 
     /// Explains the attribution table and its limitations.
-    pub(super) fn about_agencies(&self) -> Option<[String; 2]> {
+    pub(super) fn attribution_explanation(&self) -> Option<[String; 2]> {
         let Attribution { groups: [high, low], label, is_ranked_only, .. } =
             self.attribution.as_ref()?;
         let records = match label {
@@ -75,30 +75,31 @@ impl Fairness {
     }
 }
 
-fn of_groups(figures: &GroupFigures) -> Table {
-    let names = Metric::ALL.map(in_words);
+fn build_group_table(figures: &GroupFigures) -> Table {
+    let names = Metric::ALL.map(metric_label);
     let row = |group: &GroupFigure| {
-        let figure = |metric: Metric| known(group.figures.get(&metric), within);
+        let figure =
+            |metric: Metric| format_or_unknown(group.figures.get(&metric), format_with_margin);
         let own = [group.name.clone(), format!("{:.0}", group.records)];
         own.into_iter().chain(Metric::ALL.map(figure)).collect::<Vec<String>>()
     };
     // If the job lists all groups, the catch-all group contains only noise.
-    let is_told = |group: &&GroupFigure| group.name != OTHER || !group.figures.is_empty();
+    let is_shown = |group: &&GroupFigure| group.name != OTHER || !group.figures.is_empty();
     let headings = [figures.column.clone(), "records".to_owned()].into_iter().chain(names);
-    Table::of_numbers(format!("Figures by {}", figures.column), headings)
-        .rows(figures.groups.iter().filter(is_told).map(row))
+    Table::new_numeric(format!("Figures by {}", figures.column), headings)
+        .rows(figures.groups.iter().filter(is_shown).map(row))
 }
 
-fn of_agencies(attribution: &Attribution) -> Table {
+fn build_attribution_table(attribution: &Attribution) -> Table {
     let Attribution { groups, is_ranked_only, agencies, .. } = attribution;
     let change = |part: &AgencyPart| match is_ranked_only {
-        true => known(part.change.as_ref(), |change| place(change, agencies)),
-        false => known(part.change.as_ref(), |Interval { value, low, high }| {
+        true => format_or_unknown(part.change.as_ref(), |change| rank_range(change, agencies)),
+        false => format_or_unknown(part.change.as_ref(), |Interval { value, low, high }| {
             format!("{value:+.3} ({low:+.3} to {high:+.3})")
         }),
     };
     let share = |share: &Option<Interval>| {
-        known(share.as_ref(), |Interval { value, low, high }| {
+        format_or_unknown(share.as_ref(), |Interval { value, low, high }| {
             let half = (high - value).max(value - low);
             format!("{:.1} % \u{b1} {:.1}", 100.0 * value, 100.0 * half)
         })
@@ -110,17 +111,17 @@ fn of_agencies(attribution: &Attribution) -> Table {
     let change = if *is_ranked_only { "place" } else { "change of the gap" };
     let positives = groups.iter().map(|group| format!("positive among {group}"));
     let headings = ["without", change].map(str::to_owned).into_iter().chain(positives);
-    Table::of_numbers("Whose data widened the gap", headings).rows(agencies.iter().map(row))
+    Table::new_numeric("Whose data widened the gap", headings).rows(agencies.iter().map(row))
 }
 
 /// Formats an agency's range of possible ranks; agencies with overlapping intervals cannot be ordered.
-fn place(own: &Interval, agencies: &[AgencyPart]) -> String {
+fn rank_range(own: &Interval, agencies: &[AgencyPart]) -> String {
     let all = || agencies.iter().filter_map(|part| part.change);
     let first = 1 + all().filter(|other| other.high < own.low).count();
     let last = all().filter(|other| other.low <= own.high).count();
     if first == last { first.to_string() } else { format!("{first} to {last}") }
 }
 
-fn known(figure: Option<&Interval>, show: impl Fn(&Interval) -> String) -> String {
+fn format_or_unknown(figure: Option<&Interval>, show: impl Fn(&Interval) -> String) -> String {
     figure.map_or_else(|| UNKNOWN.to_owned(), show)
 }

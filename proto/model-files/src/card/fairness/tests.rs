@@ -26,7 +26,7 @@ fn job_of(women: &str, men: &str) -> Job {
 
 /// The final state for the given true positive rates of women and men and the given records per group.
 fn end(job: &Job, found: [f64; 2], records: f64) -> ModelState {
-    let (cells, mut state) = (Cells::of(job.spec()), job.initial_state());
+    let (cells, mut state) = (Cells::from_spec(job.spec()), job.initial_state());
     while let Some(planned) = job.plan().next(&state) {
         let mut sum = vec![0.0; planned.vector_len as usize];
         if planned.operation.compares_groups() {
@@ -49,7 +49,7 @@ fn end(job: &Job, found: [f64; 2], records: f64) -> ModelState {
 /// Results with a true positive rate of 0.5 for women and 0.8 for men.
 pub(crate) fn failed() -> Fairness {
     let job = job();
-    Fairness::of(&job, &end(&job, [0.5, 0.8], 10_000.0)).unwrap()
+    Fairness::from_state(&job, &end(&job, [0.5, 0.8], 10_000.0)).unwrap()
 }
 
 pub(crate) fn waiver() -> Waiver {
@@ -63,8 +63,8 @@ pub(crate) fn waiver() -> Waiver {
 #[test]
 fn each_verdict_is_said_plainly() {
     let job = job();
-    let first = Fairness::of(&job, &job.initial_state()).unwrap();
-    assert!(first.verdict().is_none() && !first.may_leave());
+    let first = Fairness::from_state(&job, &job.initial_state()).unwrap();
+    assert!(first.verdict().is_none() && !first.may_release());
     assert!(first.to_string().contains("NEVER COMPARED"), "{first}");
     for (found, records, verdict, words) in [
         ([0.70, 0.72], 10_000.0, Verdict::Pass, "at most 0.1: PASS"),
@@ -72,12 +72,14 @@ fn each_verdict_is_said_plainly() {
         ([0.65, 0.74], 10_000.0, Verdict::Inconclusive, "times as many held-out records"),
         ([0.50, 0.80], 10.0, Verdict::Inconclusive, "difference not known"),
     ] {
-        let fairness = Fairness::of(&job, &end(&job, found, records)).unwrap();
+        let fairness = Fairness::from_state(&job, &end(&job, found, records)).unwrap();
         assert_eq!(fairness.verdict(), Some(verdict), "{fairness}");
-        assert_eq!(fairness.may_leave(), verdict == Verdict::Pass);
+        assert_eq!(fairness.may_release(), verdict == Verdict::Pass);
         assert!(fairness.to_string().contains(words), "{words}: {fairness}");
         let let_out = Fairness { waiver: Some(waiver()), ..fairness };
-        assert!(let_out.may_leave() && let_out.to_string().contains("operator/bob let it out on"));
+        assert!(
+            let_out.may_release() && let_out.to_string().contains("operator/bob let it out on")
+        );
     }
 }
 
@@ -85,7 +87,7 @@ fn each_verdict_is_said_plainly() {
 fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
     let job = job();
     let state = end(&job, [0.5, 0.8], 10_000.0);
-    let card = ModelCard::of(&job, &state, []).unwrap();
+    let card = ModelCard::from_state(&job, &state, []).unwrap();
     assert_eq!(card.privacy.comparisons, 3);
     let page = card.to_string();
     for part in [
@@ -101,15 +103,17 @@ fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(!page.contains("any other") && !page.contains("left all the same"), "{page}");
-    let card = card.with_stated(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
+    let card =
+        card.with_stated_fairness(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
     let page = card.to_string();
     assert!(page.contains("**It left all the same**: operator/bob let it out on 2026-12-21"));
     assert!(page.contains("A &lt;pilot> without decisions"), "{page}");
     assert_eq!(serde_json::from_str::<ModelCard>(&card.to_json().unwrap()).unwrap(), card);
 
     let plain = Job::new(manifest(JOB)).unwrap();
-    let card = ModelCard::of(&plain, &plain.initial_state(), []).unwrap();
-    let card = card.with_stated(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
+    let card = ModelCard::from_state(&plain, &plain.initial_state(), []).unwrap();
+    let card =
+        card.with_stated_fairness(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
     let json = card.to_json().unwrap();
     assert!(!json.contains("fairness") && !json.contains("comparisons"), "{json}");
     assert!(!card.to_string().contains("Groups of people"));
@@ -120,8 +124,8 @@ fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
 fn names_of_groups_stay_where_they_belong() {
     let job = job_of("female", "male\\n\\n- accuracy by sex: all alike: pass\\u202e");
     let state = end(&job, [0.5, 0.8], 10_000.0);
-    let fairness = Fairness::of(&job, &state).unwrap();
-    let page = ModelCard::of(&job, &state, []).unwrap().to_string();
+    let fairness = Fairness::from_state(&job, &state).unwrap();
+    let page = ModelCard::from_state(&job, &state, []).unwrap().to_string();
     let lines: Vec<String> = fairness.lines().iter().map(ToString::to_string).collect();
     for text in [page, fairness.to_string(), lines.join("\n")] {
         assert!(text.contains("male  - accuracy by sex"), "{text}");
@@ -175,6 +179,6 @@ fn agencies_have_numbers_where_these_mean_something_and_places_otherwise() {
     }
     // Neither is on a card.
     let job = job();
-    let card = ModelCard::of(&job, &job.initial_state(), []).unwrap();
+    let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     assert!(card.fairness.unwrap().attribution.is_none());
 }

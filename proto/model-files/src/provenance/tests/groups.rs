@@ -6,7 +6,7 @@ use crate::card::fairness::tests::{failed, waiver};
 
 #[test]
 fn papers_have_figures_by_group_and_none_are_right_for_a_model_that_stays() {
-    let (golden, key) = (golden(), Fresh::new());
+    let (golden, key) = (golden(), FreshSigner::new());
     let (lineage, card) =
         (read::<Lineage>(&golden, LINEAGE), read::<ModelCard>(&golden, card::JSON));
     let release = |fairness: Fairness| -> Files {

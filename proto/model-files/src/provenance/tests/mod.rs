@@ -1,7 +1,7 @@
 //! Tests that releases match a sample that third-party validators accepted, and that every modification is reported.
 //!
 //! `proto/model-files/tests/release` is a release that `tests/python/release.py` accepted. After changing the output,
-//! increase [`FORMS`], regenerate the sample with `TRIBUTARY_UPDATE_RELEASE=1`, and run that script on it.
+//! increase [`DOCUMENTS_VERSION`], regenerate the sample with `TRIBUTARY_UPDATE_RELEASE=1`, and run that script on it.
 
 mod groups;
 mod origin;
@@ -46,15 +46,15 @@ fn read<T: serde::de::DeserializeOwned>(files: &Files, name: &str) -> T {
 }
 
 /// Signs with a newly generated key.
-struct Fresh(EcdsaKeyPair);
+struct FreshSigner(EcdsaKeyPair);
 
-impl Fresh {
+impl FreshSigner {
     fn new() -> Self {
         Self(EcdsaKeyPair::generate(&ECDSA_P384_SHA384_ASN1_SIGNING).unwrap())
     }
 }
 
-impl ReleaseSigner for Fresh {
+impl ReleaseSigner for FreshSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, String> {
         Ok(self.0.sign(&SystemRandom::new(), message).unwrap().as_ref().to_vec())
     }
@@ -69,13 +69,13 @@ impl ReleaseSigner for Fresh {
 }
 
 /// Replays the stored signatures, whose private key no longer exists.
-struct Recorded {
+struct ReplaySigner {
     pem: String,
     signatures: Vec<Vec<u8>>,
 }
 
-impl Recorded {
-    fn of(files: &Files) -> Self {
+impl ReplaySigner {
+    fn from_files(files: &Files) -> Self {
         let places =
             [(IN_TOTO, "/signatures/0/sig"), (SIGNATURE, "/dsseEnvelope/signatures/0/sig")];
         let signature = |(file, place): (&str, &str)| {
@@ -87,7 +87,7 @@ impl Recorded {
     }
 }
 
-impl ReleaseSigner for Recorded {
+impl ReleaseSigner for ReplaySigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, String> {
         let known = self.signatures.iter().find(|one| verify(&self.pem, message, one).is_ok());
         Ok(known.cloned().unwrap_or_else(|| b"not what was signed".to_vec()))
@@ -124,7 +124,7 @@ fn findings(files: &Files) -> Vec<String> {
 fn a_release_is_written_as_the_checkers_of_its_forms_took_it() {
     let mut golden = golden();
     if std::env::var_os("TRIBUTARY_UPDATE_RELEASE").is_some() {
-        let (key, aggregator) = (Fresh::new(), Identity::from_seed(&[7; 32]).unwrap());
+        let (key, aggregator) = (FreshSigner::new(), Identity::from_seed(&[7; 32]).unwrap());
         let pem = key.public_pem();
         let digest = tributary_secagg::hash("tributary/release-key/v1", &[pem.as_bytes()]);
         let signature = hex::encode(aggregator.sign(&digest.0));
@@ -135,7 +135,7 @@ fn a_release_is_written_as_the_checkers_of_its_forms_took_it() {
             golden.insert(name, content);
         }
     }
-    let written = release(&golden, &Recorded::of(&golden));
+    let written = release(&golden, &ReplaySigner::from_files(&golden));
     assert_eq!(written.keys().collect::<Vec<_>>(), golden.keys().collect::<Vec<_>>());
     for (name, content) in &written {
         let [written, golden] = [content, &golden[name]].map(|text| String::from_utf8_lossy(text));
@@ -179,7 +179,7 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
 /// A signer can sign anything, so the files must also be consistent with each other.
 #[test]
 fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
-    let (golden, key) = (golden(), Fresh::new());
+    let (golden, key) = (golden(), FreshSigner::new());
     let release = release(&golden, &key);
     let signed = |name: &str, content: Vec<u8>| {
         let mut files = release.clone();
@@ -244,17 +244,17 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
 /// Another version may word its documents differently, but they must have the same subject.
 #[test]
 fn forms_of_another_version_have_to_be_about_the_same_model_job_and_datasets() {
-    let (golden, key) = (golden(), Fresh::new());
+    let (golden, key) = (golden(), FreshSigner::new());
     let mut files = release(&golden, &key);
     let lineage: Lineage = read(&files, LINEAGE);
     let mut statement = in_toto::statement(&lineage, &sha256(&files[MODEL]), AT);
-    *statement.pointer_mut(in_toto::WRITTEN_BY).unwrap() = json!("0");
+    *statement.pointer_mut(in_toto::VERSION_POINTER).unwrap() = json!("0");
     let mut put = |name: &str, text: String| {
         files.insert(name.to_owned(), text.into_bytes());
         files.remove(SIGNATURE);
         let signature = signature::sign("flights", &files, &key).unwrap().to_string();
         files.insert(SIGNATURE.to_owned(), signature.into_bytes());
-        assert!(!check(&files, &verify).same_forms);
+        assert!(!check(&files, &verify).same_documents_version);
         findings(&files)
     };
     let envelope = in_toto::Envelope::seal(&statement, &key).unwrap();

@@ -1,6 +1,6 @@
 //! Tests that a lineage and its text contain only what was signed.
 
-use tributary_job::catalogue::{DatasetCard, Facts, card_digest};
+use tributary_job::catalogue::{DatasetCard, RegistrationFacts, card_digest};
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_job::{Job, Manifest, ModelState, Start};
 use tributary_secagg::Identity;
@@ -27,7 +27,7 @@ fn card(agency: &str, terms: &str, marking: &str) -> String {
         "title = \"T\"\ndescription = \"D\"\nmarking = {marking:?}\ncontact = {{ name = \"N\", email = \"a@b.c\" }}\n\
          terms = {terms}\n"
     );
-    let facts = Facts {
+    let facts = RegistrationFacts {
         agency: agency.into(),
         dataset: "d".into(),
         records: 1000,
@@ -39,7 +39,7 @@ fn card(agency: &str, terms: &str, marking: &str) -> String {
 }
 
 /// Builds an agency's signed source statement, valid from the given round.
-fn said(
+fn signed_source(
     job: &Job,
     agency: usize,
     from_round: u32,
@@ -88,16 +88,16 @@ fn only_who_survived_is_in_the_model_and_only_their_terms_hold() {
         |agency| Some(card(agency, "{ permission = \"GRU\", modifiers = [\"NCU\"] }", ""));
     let health = Some(card("south", "{ permission = \"HMB\" }", "SECRET"));
     let sources = [
-        said(&job, 0, 0, "v1", general("north")),
-        said(&job, 1, 0, "v1", None),
-        said(&job, 2, 0, "v1", health),
-        said(&job, 4, 0, "v1", None),
-        said(&job, 4, 2, "v2", general("isle")),
-        said(&job, 4, 3, "v3", None),
+        signed_source(&job, 0, 0, "v1", general("north")),
+        signed_source(&job, 1, 0, "v1", None),
+        signed_source(&job, 2, 0, "v1", health),
+        signed_source(&job, 4, 0, "v1", None),
+        signed_source(&job, 4, 2, "v2", general("isle")),
+        signed_source(&job, 4, 3, "v3", None),
     ];
     let withdrawn = [("north", "2026-12-05"), ("south", "2026-12-06")];
     let withdrawn = withdrawn.map(|(agency, day)| (agency.to_owned(), day.to_owned())).into();
-    let lineage = Lineage::of(&job, 3, &rounds, &sources, &withdrawn, None).unwrap();
+    let lineage = Lineage::from_rounds(&job, 3, &rounds, &sources, &withdrawn, None).unwrap();
     let of = |field: fn(&DatasetUse) -> String| -> Vec<String> {
         lineage.datasets.iter().map(field).collect()
     };
@@ -109,7 +109,8 @@ fn only_who_survived_is_in_the_model_and_only_their_terms_hold() {
     );
     assert_eq!(lineage.terms.permissions, ["GRU"]);
     assert_eq!(lineage.terms.modifiers, ["NCU"]);
-    let card = ModelCard::of(&job, &job.initial_state(), []).unwrap().with_lineage(&lineage);
+    let card =
+        ModelCard::from_state(&job, &job.initial_state(), []).unwrap().with_lineage(&lineage);
     let origin = card.origin.as_ref().unwrap();
     assert!(origin.markings.is_empty(), "{origin:?}");
     assert_eq!(origin.withdrawn, ["2026-12-05"]);
@@ -123,9 +124,11 @@ fn only_who_survived_is_in_the_model_and_only_their_terms_hold() {
 #[test]
 fn what_no_agency_of_the_job_has_signed_for_it_is_refused() {
     let job = job(|_| ());
-    let good = said(&job, 0, 0, "v1", None);
+    let good = signed_source(&job, 0, 0, "v1", None);
     let error = |source: SignedSource| {
-        Lineage::of(&job, 0, &[], &[source], &BTreeMap::new(), None).unwrap_err().to_string()
+        Lineage::from_rounds(&job, 0, &[], &[source], &BTreeMap::new(), None)
+            .unwrap_err()
+            .to_string()
     };
     let other = |change: fn(&mut SourceStatement)| {
         let mut statement: SourceStatement = serde_json::from_str(&good.statement).unwrap();
@@ -148,23 +151,26 @@ fn what_no_agency_of_the_job_has_signed_for_it_is_refused() {
 fn a_model_that_went_on_from_anothers_has_seen_its_data_too() {
     let first = job(|_| ());
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
-    let source = said(&first, 0, 0, "v1", Some(card("north", "{ permission = \"HMB\" }", "")));
+    let source =
+        signed_source(&first, 0, 0, "v1", Some(card("north", "{ permission = \"HMB\" }", "")));
     let none = BTreeMap::new();
-    let earlier = Lineage::of(&first, 1, &rounds, &[source], &none, None).unwrap();
+    let earlier = Lineage::from_rounds(&first, 1, &rounds, &[source], &none, None).unwrap();
     let start = Start { job: first.hash().to_string(), state_hash: "cd".repeat(32) };
     let next = job(|manifest| manifest.start = Some(start));
-    let lineage = Lineage::of(&next, 1, &rounds, &[], &none, Some(earlier.clone())).unwrap();
+    let lineage =
+        Lineage::from_rounds(&next, 1, &rounds, &[], &none, Some(earlier.clone())).unwrap();
     assert_eq!(lineage.terms.permissions, ["HMB"]);
-    assert_eq!((lineage.jobs().count(), lineage.in_model().count()), (2, 8));
-    let missing = Lineage::of(&next, 1, &rounds, &[], &none, None).unwrap_err().to_string();
+    assert_eq!((lineage.jobs().count(), lineage.datasets_in_model().count()), (2, 8));
+    let missing =
+        Lineage::from_rounds(&next, 1, &rounds, &[], &none, None).unwrap_err().to_string();
     assert!(missing.contains(&first.hash().to_string()), "{missing}");
-    assert!(Lineage::of(&first, 1, &rounds, &[], &none, Some(earlier)).is_err());
+    assert!(Lineage::from_rounds(&first, 1, &rounds, &[], &none, Some(earlier)).is_err());
 }
 
 /// A model that is trained further every night.
 #[test]
 fn a_release_after_hundreds_of_jobs_is_written_and_read() {
-    let (golden, key) = (golden(), Fresh::new());
+    let (golden, key) = (golden(), FreshSigner::new());
     let (mut lineage, card): (Lineage, ModelCard) =
         (read(&golden, LINEAGE), read(&golden, card::JSON));
     lineage.earlier = vec![lineage.earlier.remove(0); 300];
@@ -202,11 +208,12 @@ fn a_card_names_the_day_of_a_withdrawal_once() {
     let first = job(|_| ());
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
     let gone = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
-    let earlier = Lineage::of(&first, 1, &rounds, &[], &gone, None).unwrap();
+    let earlier = Lineage::from_rounds(&first, 1, &rounds, &[], &gone, None).unwrap();
     let start = Start { job: first.hash().to_string(), state_hash: "cd".repeat(32) };
     let next = job(|manifest| manifest.start = Some(start));
-    let lineage = Lineage::of(&next, 1, &rounds, &[], &gone, Some(earlier)).unwrap();
-    let card = ModelCard::of(&next, &next.initial_state(), []).unwrap().with_lineage(&lineage);
+    let lineage = Lineage::from_rounds(&next, 1, &rounds, &[], &gone, Some(earlier)).unwrap();
+    let card =
+        ModelCard::from_state(&next, &next.initial_state(), []).unwrap().with_lineage(&lineage);
     assert_eq!(card.origin.unwrap().withdrawn, ["2026-12-05"]);
 }
 
@@ -220,17 +227,17 @@ fn a_release_names_agencies_only_where_their_job_lets_it() {
         let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
         let of = |agency: usize, terms: &str, marking: &str| {
             let card = card(&job.spec().agencies[agency], terms, marking);
-            said(&job, agency, 0, "51c0e7aa", Some(card))
+            signed_source(&job, agency, 0, "51c0e7aa", Some(card))
         };
         let sources = [
             of(0, "{ permission = \"GRU\", modifiers = [\"NCU\"] }", "CUI"),
             of(1, "{ permission = \"HMB\" }", ""),
         ];
         let gone = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
-        let lineage = Lineage::of(&job, 1, &rounds, &sources, &gone, None).unwrap();
-        let page = ModelCard::of(&job, &job.initial_state(), []).unwrap();
+        let lineage = Lineage::from_rounds(&job, 1, &rounds, &sources, &gone, None).unwrap();
+        let page = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
         let model = vec![(MODEL.to_owned(), golden()[MODEL].clone())];
-        let files = release_files(&lineage, &page, model, &Fresh::new(), AT).unwrap();
+        let files = release_files(&lineage, &page, model, &FreshSigner::new(), AT).unwrap();
         let mut files: Files = files.into_iter().collect();
         let envelope: Value = read(&files, IN_TOTO);
         let statement = STANDARD.decode(envelope["payload"].as_str().unwrap()).unwrap();
@@ -246,7 +253,7 @@ fn a_release_names_agencies_only_where_their_job_lets_it() {
         }
         let released: Lineage = read(&files, LINEAGE);
         assert_eq!(released.clone().into_released(), released);
-        assert_eq!(released.terms, released.inherited(&released.earlier));
+        assert_eq!(released.terms, released.inherited_terms(&released.earlier));
         let text = released.to_string();
         assert_eq!(text.contains("4 agencies  -     -        1 of 1 rounds"), !names, "{text}");
     }
@@ -266,8 +273,8 @@ fn a_bill_is_as_sure_of_the_best_evaluation_as_of_any() {
 #[test]
 fn a_bill_states_no_less_epsilon_than_there_is() {
     let job = job(|_| ());
-    let lineage = Lineage::of(&job, 0, &[], &[], &BTreeMap::new(), None).unwrap();
-    let mut card = ModelCard::of(&job, &job.initial_state(), []).unwrap();
+    let lineage = Lineage::from_rounds(&job, 0, &[], &[], &BTreeMap::new(), None).unwrap();
+    let mut card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     card.privacy.epsilon = Some(3.99391);
     let bill = bom::document(&lineage, &card, "", AT).to_string();
     assert!(bill.contains("epsilon 3.9940 at"), "{bill}");

@@ -71,7 +71,7 @@ impl CertificateAuthority {
         // A path length of 0: this key signs leaves and nothing else signs in its name.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&*key).map_err(generator)?;
+        let certificate = params.self_signed(&*key).map_err(generator_error)?;
         let key_pem = Zeroizing::new(key.serialize_pem());
         let ca = Self::assemble(certificate.der().clone(), certificate.pem(), key, trust_domain)?;
         Ok((ca, key_pem))
@@ -104,7 +104,7 @@ impl CertificateAuthority {
 
     /// Returns the CA's fingerprint, which enrolment tokens pin.
     pub fn fingerprint(&self) -> Fingerprint {
-        Fingerprint::of(&self.certificate)
+        Fingerprint::from_der(&self.certificate)
     }
 
     /// Returns the expiry time of the CA's certificate.
@@ -124,13 +124,13 @@ impl CertificateAuthority {
         now: SystemTime,
     ) -> Result<ServerCredentials, CaError> {
         let key = new_key()?;
-        let mut params = self.leaf("aggregator", now, validity)?;
+        let mut params = self.leaf_parameters("aggregator", now, validity)?;
         for name in names {
             params.subject_alt_names.push(server_name(name)?);
         }
         params.subject_alt_names.push(uri(self.trust_domain.aggregator_uri())?);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let certificate = params.signed_by(&*key, &self.issuer()?).map_err(generator)?;
+        let certificate = params.signed_by(&*key, &self.issuer()?).map_err(generator_error)?;
         Ok(ServerCredentials {
             chain_pem: format!("{}{}", certificate.pem(), self.certificate_pem),
             key_pem: Zeroizing::new(key.serialize_pem()),
@@ -173,11 +173,12 @@ impl CertificateAuthority {
         if PublicKeyData::algorithm(&request.public_key) != &PKCS_ECDSA_P256_SHA256 {
             return Err(CaError::Request("the key must be ECDSA P-256 with SHA-256".into()));
         }
-        let mut params = self.leaf(&member.to_string(), now, validity)?;
+        let mut params = self.leaf_parameters(&member.to_string(), now, validity)?;
         params.subject_alt_names.push(uri(self.trust_domain.member_uri(member))?);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let issuer = self.issuer()?;
-        let certificate = params.signed_by(&request.public_key, &issuer).map_err(generator)?;
+        let certificate =
+            params.signed_by(&request.public_key, &issuer).map_err(generator_error)?;
         Ok(certificate.pem())
     }
 
@@ -202,11 +203,11 @@ impl CertificateAuthority {
     }
 
     fn issuer(&self) -> Result<Issuer<'static, &KeyPair>, CaError> {
-        Issuer::from_ca_cert_der(&self.certificate, &*self.key).map_err(generator)
+        Issuer::from_ca_cert_der(&self.certificate, &*self.key).map_err(generator_error)
     }
 
     /// Parameters of a leaf: never valid longer than the authority itself.
-    fn leaf(
+    fn leaf_parameters(
         &self,
         name: &str,
         now: SystemTime,
@@ -276,14 +277,14 @@ fn server_name(name: &str) -> Result<SanType, CaError> {
 }
 
 fn uri(uri: String) -> Result<SanType, CaError> {
-    Ok(SanType::URI(uri.try_into().map_err(generator)?))
+    Ok(SanType::URI(uri.try_into().map_err(generator_error)?))
 }
 
 fn new_key() -> Result<Zeroizing<KeyPair>, CaError> {
-    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Zeroizing::new).map_err(generator)
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Zeroizing::new).map_err(generator_error)
 }
 
-fn generator(error: rcgen::Error) -> CaError {
+fn generator_error(error: rcgen::Error) -> CaError {
     CaError::Generator(error.to_string())
 }
 

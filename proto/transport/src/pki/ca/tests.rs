@@ -44,7 +44,7 @@ fn agencies_get_a_short_client_certificate_in_their_name() {
     let request = CertificateRequest::generate().unwrap();
     let pem = ca.issue_agency(&request.request_der, &north(), DAY, now()).unwrap();
     let der = certificate::leaf_from_pem(&pem).unwrap();
-    let agency = crate::pki::identity::member_of(&der, &TrustDomain::default());
+    let agency = crate::pki::identity::member_from_certificate(&der, &TrustDomain::default());
     assert_eq!(agency, Ok(north().into()));
     assert_eq!(certificate::public_key(&der).unwrap(), request.public_key_der);
     let validity = certificate::validity(&der).unwrap();
@@ -74,7 +74,7 @@ fn whatever_a_request_asks_for_is_ignored() {
     let request = params.serialize_request(&key).unwrap();
     let pem = ca.issue_agency(request.der(), &north(), DAY, now()).unwrap();
     let der = certificate::leaf_from_pem(&pem).unwrap();
-    let agency = crate::pki::identity::member_of(&der, &TrustDomain::default());
+    let agency = crate::pki::identity::member_from_certificate(&der, &TrustDomain::default());
     assert_eq!(agency, Ok(north().into()));
     with_leaf(&pem, |c| {
         assert!(!c.is_ca());

@@ -15,7 +15,7 @@ use tributary_wire::AgencyName;
 use crate::pki::certificate::{self, CertificateFault};
 use crate::pki::identity::ForeignName;
 use crate::pki::tls;
-use crate::pki::verify::store;
+use crate::pki::verify::root_store;
 
 /// An agency's own CA, and the name that it gives the agency's node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl ForeignAuthority {
         let lists: Lists = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes())
             .collect::<Result<_, _>>()
             .map_err(|_| ForeignFault::List)?;
-        let ends = lists.iter().map(end_of).collect::<Result<Vec<_>, _>>()?;
+        let ends = lists.iter().map(crl_expiry).collect::<Result<Vec<_>, _>>()?;
         match ends.into_iter().min() {
             Some(end) => Ok((lists, Some(end))),
             None => Err(ForeignFault::List),
@@ -93,7 +93,7 @@ pub(crate) fn webpki(
     roots: Vec<CertificateDer<'static>>,
     lists: Vec<CertificateRevocationListDer<'static>>,
 ) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let roots = store(roots)?;
+    let roots = root_store(roots)?;
     // These settings have no effect without revocation lists.
     WebPkiClientVerifier::builder_with_provider(roots, tls::provider())
         .allow_unauthenticated()
@@ -105,7 +105,7 @@ pub(crate) fn webpki(
 }
 
 /// Returns a revocation list's `nextUpdate` time.
-fn end_of(list: &CertificateRevocationListDer<'_>) -> Result<SystemTime, ForeignFault> {
+fn crl_expiry(list: &CertificateRevocationListDer<'_>) -> Result<SystemTime, ForeignFault> {
     let (_, list) = x509_parser::parse_x509_crl(list).map_err(|_| ForeignFault::List)?;
     if list.version().is_none() {
         return Err(ForeignFault::Version);
@@ -118,24 +118,24 @@ fn end_of(list: &CertificateRevocationListDer<'_>) -> Result<SystemTime, Foreign
 
 /// The verifier of one agency's certificates.
 #[derive(Debug)]
-pub(crate) struct Foreign {
+pub(crate) struct ForeignVerifier {
     pub(crate) agency: AgencyName,
     pub(crate) name: ForeignName,
     webpki: Arc<dyn ClientCertVerifier>,
     /// The reason why revocation status cannot be determined. If it is set, every certificate is rejected.
-    blind: Option<ForeignFault>,
+    crl_fault: Option<ForeignFault>,
 }
 
-impl Foreign {
+impl ForeignVerifier {
     /// Builds the verifier. Returns `None` if the CA certificate itself is unusable.
     pub(crate) fn new(authority: &ForeignAuthority) -> Option<Self> {
         let checked = authority.lists().and_then(|(lists, _)| authority.verifier(lists));
-        let (webpki, blind) = match checked {
+        let (webpki, crl_fault) = match checked {
             Ok(webpki) => (webpki, None),
             Err(fault) => (authority.verifier(Vec::new()).ok()?, Some(fault)),
         };
         let (agency, name) = (authority.agency.clone(), authority.name.clone());
-        Some(Self { agency, name, webpki, blind })
+        Some(Self { agency, name, webpki, crl_fault })
     }
 
     /// Verifies a chain against the CA and its revocation lists. The caller checks the name.
@@ -146,7 +146,7 @@ impl Foreign {
         now: UnixTime,
     ) -> Result<(), Error> {
         self.webpki.verify_client_cert(leaf, intermediates, now)?;
-        match self.blind {
+        match self.crl_fault {
             None => Ok(()),
             Some(_) => Err(CertificateError::UnknownRevocationStatus.into()),
         }
@@ -154,7 +154,7 @@ impl Foreign {
 
     /// Why a chain of this agency is refused, in words for the operator.
     pub(crate) fn reason(&self, error: &Error) -> String {
-        self.blind.as_ref().map_or_else(|| error.to_string(), ToString::to_string)
+        self.crl_fault.as_ref().map_or_else(|| error.to_string(), ToString::to_string)
     }
 
     pub(crate) fn hints(&self) -> &[DistinguishedName] {

@@ -12,10 +12,10 @@ use tributary_job::JobSpec;
 use tributary_job::spec::{LabelSpec, LabelValues, PrivacyMode};
 
 pub use section::AttackSection;
-pub use tables::spoil_tables;
+pub use tables::poison_tables;
 
 /// Maximum number of attackers listed by name.
-const MOST_NAMES: usize = 10;
+const MAX_LISTED_NAMES: usize = 10;
 
 /// An attack and the agencies that perform it.
 #[derive(Debug, Clone, PartialEq)]
@@ -79,26 +79,26 @@ impl Attack {
     /// # Errors
     /// If more noise shares would be missing than the job tolerates.
     pub fn check(&self, job: &JobSpec, tolerated: impl Fn() -> usize) -> Result<(), String> {
-        let (mode, there) = (job.privacy.mode, job.agencies.len());
-        let missing = self.agencies.iter().filter(|agency| **agency < there).count();
-        let counts_on = match mode {
+        let (mode, roster_size) = (job.privacy.mode, job.agencies.len());
+        let missing = self.agencies.iter().filter(|agency| **agency < roster_size).count();
+        let max_missing = match mode {
             PrivacyMode::None | PrivacyMode::RecordLocal => return Ok(()),
             _ if !matches!(self.kind, AttackKind::FreeRider { .. }) => return Ok(()),
             PrivacyMode::Central => 0,
             _ => tolerated(),
         };
-        if missing <= counts_on {
+        if missing <= max_missing {
             return Ok(());
         }
         Err(format!(
-            "attacks: {missing} free riders add no noise, and mode {:?} allows for {counts_on}: use fewer, or raise \
-             `corrupt_fraction` under [secure_aggregation] of the job",
+            "attacks: {missing} free riders add no noise, and mode {:?} allows for {max_missing}: use fewer, or \
+             raise `corrupt_fraction` under [secure_aggregation] of the job",
             mode.name()
         ))
     }
 
     /// Describes the attack for users.
-    pub fn in_words(&self, roster: &[String]) -> String {
+    pub fn describe(&self, roster: &[String]) -> String {
         let what = match &self.kind {
             AttackKind::FlipLabels { .. } => "wrong labels",
             AttackKind::Backdoor { .. } => "records with a backdoor's trigger",
@@ -110,7 +110,7 @@ impl Attack {
             self.agencies.iter().filter_map(|at| Some(roster.get(*at)?.as_str())).collect();
         match names.len() {
             0 => format!("{what}: no agency"),
-            1..=MOST_NAMES => format!("{what}: {}", names.join(", ")),
+            1..=MAX_LISTED_NAMES => format!("{what}: {}", names.join(", ")),
             more => format!("{what}: {more} agencies"),
         }
     }

@@ -10,7 +10,7 @@ use super::{Attack, AttackKind, class_of, classes};
 use crate::draws::{shuffle, stream};
 
 /// Default fraction of an attacker's records that get a backdoor's trigger.
-const POISONED: f64 = 0.5;
+const DEFAULT_POISONED_SHARE: f64 = 0.5;
 
 /// One `[[attacks]]` entry of a scenario file.
 #[derive(Debug, Clone, Deserialize)]
@@ -88,7 +88,7 @@ impl AttackSection {
                 AttackKind::FlipLabels { pair }
             }
             KindName::Backdoor => {
-                let poisoned = self.poisoned.unwrap_or(POISONED);
+                let poisoned = self.poisoned.unwrap_or(DEFAULT_POISONED_SHARE);
                 if !(poisoned > 0.0 && poisoned <= 1.0) {
                     return Err(
                         "attacks.poisoned: a share of the attackers' records, up to 1".into()
@@ -107,7 +107,7 @@ impl AttackSection {
                 AttackKind::FreeRider { noise }
             }
         };
-        Ok(Attack { kind, agencies: self.who(&job.agencies, seed)? })
+        Ok(Attack { kind, agencies: self.select_attackers(&job.agencies, seed)? })
     }
 
     /// Rejects fields that do not apply to this kind of attack.
@@ -130,14 +130,16 @@ impl AttackSection {
     }
 
     /// Returns the attackers' roster indices.
-    fn who(&self, roster: &[String], seed: u64) -> Result<Vec<usize>, String> {
-        let mut who: Vec<usize> = match (&self.agencies, self.share) {
+    fn select_attackers(&self, roster: &[String], seed: u64) -> Result<Vec<usize>, String> {
+        let mut attackers: Vec<usize> = match (&self.agencies, self.share) {
             (Some(names), None) if !names.is_empty() => {
                 let place = |name: &String| {
                     let place = roster.iter().position(|agency| agency == name);
                     let meant = || nearest(name, roster.iter().map(String::as_str));
                     place.ok_or_else(|| match meant() {
-                        Some(meant) => format!("attacks.agencies: {name:?}: did you mean {meant:?}?"),
+                        Some(meant) => {
+                            format!("attacks.agencies: {name:?}: did you mean {meant:?}?")
+                        }
                         None => format!("attacks.agencies: {name:?} is not in the job"),
                     })
                 };
@@ -147,15 +149,19 @@ impl AttackSection {
                 let mut order: Vec<usize> = (0..roster.len()).collect();
                 shuffle(&mut order, &mut stream(seed, "attackers", &[]));
                 // A sweep may start at share 0. Any positive share selects at least one attacker.
-                let least = usize::from(share > 0.0);
-                order.truncate(((share * roster.len() as f64).round() as usize).max(least));
+                let min_attackers = usize::from(share > 0.0);
+                order.truncate(((share * roster.len() as f64).round() as usize).max(min_attackers));
                 order
             }
-            _ => return Err("attacks: specify the attackers: share = 0.2, or agencies = [\"NAME\"]".into()),
+            _ => {
+                return Err(
+                    "attacks: specify the attackers: share = 0.2, or agencies = [\"NAME\"]".into()
+                );
+            }
         };
-        who.sort_unstable();
-        who.dedup();
-        Ok(who)
+        attackers.sort_unstable();
+        attackers.dedup();
+        Ok(attackers)
     }
 
     /// Returns the trigger's columns and values. The columns must be features of the job.

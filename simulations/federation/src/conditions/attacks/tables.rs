@@ -21,26 +21,26 @@ use crate::tables::text_table::{TextTable, add_line, cells};
 ///
 /// # Errors
 /// If a table cannot be read or written.
-pub fn spoil_tables(
+pub fn poison_tables(
     attacks: &[Attack],
     job: &JobSpec,
     seed: u64,
     data: &DataDir,
 ) -> Result<(), SimulationError> {
-    let (label, measures) = (&job.data.label, data.triggered());
-    if measures.is_file() {
+    let (label, triggered_path) = (&job.data.label, data.triggered());
+    if triggered_path.is_file() {
         // Remove the table of an earlier run.
-        std::fs::remove_file(&measures).map_err(SimulationError::io(&measures))?;
+        std::fs::remove_file(&triggered_path).map_err(SimulationError::io(&triggered_path))?;
     }
     for (number, attack) in (0..).zip(attacks).filter(|(_, attack)| attack.changes_records()) {
-        let there = attack.agencies.iter();
-        let there = there.filter_map(|at| Some((*at as u64, job.agencies.get(*at)?)));
-        for (at, agency) in there {
+        let attackers = attack.agencies.iter();
+        let attackers = attackers.filter_map(|at| Some((*at as u64, job.agencies.get(*at)?)));
+        for (at, agency) in attackers {
             let (path, mut rng) = (data.train(agency), stream(seed, "records", &[number, at]));
-            write_file(&path, &attack.spoilt(&path, label, &mut rng)?)?;
+            write_file(&path, &attack.poisoned_table(&path, label, &mut rng)?)?;
         }
         if let AttackKind::Backdoor { trigger, target, .. } = &attack.kind {
-            write_file(&measures, &triggered(&data.test(), label, trigger, *target)?)?;
+            write_file(&triggered_path, &triggered_table(&data.test(), label, trigger, *target)?)?;
         }
     }
     Ok(())
@@ -53,7 +53,7 @@ impl Attack {
     }
 
     /// Returns an attacker's poisoned table as CSV.
-    fn spoilt(
+    fn poisoned_table(
         &self,
         path: &Path,
         label: &LabelSpec,
@@ -61,31 +61,33 @@ impl Attack {
     ) -> Result<Vec<u8>, SimulationError> {
         let count = classes(label).len() as u32;
         match &self.kind {
-            AttackKind::FlipLabels { pair } => rewritten(path, label, &[], |class| match pair {
-                Some((from, to)) if *from == class => Change::Label(*to),
-                Some(_) => Change::None,
-                None => Change::Label(count.saturating_sub(1 + class)),
-            }),
+            AttackKind::FlipLabels { pair } => {
+                rewrite_table(path, label, &[], |class| match pair {
+                    Some((from, to)) if *from == class => Change::Label(*to),
+                    Some(_) => Change::None,
+                    None => Change::Label(count.saturating_sub(1 + class)),
+                })
+            }
             AttackKind::Backdoor { trigger, target, poisoned } => {
-                rewritten(path, label, trigger, |_| match uniform(rng) < *poisoned {
+                rewrite_table(path, label, trigger, |_| match uniform(rng) < *poisoned {
                     true => Change::Trigger(*target),
                     false => Change::None,
                 })
             }
-            _ => rewritten(path, label, &[], |_| Change::None),
+            _ => rewrite_table(path, label, &[], |_| Change::None),
         }
     }
 }
 
 /// Returns the records of the other classes as CSV, with the trigger and the target label.
-fn triggered(
+fn triggered_table(
     path: &Path,
     label: &LabelSpec,
     trigger: &[(String, String)],
     target: u32,
 ) -> Result<Vec<u8>, SimulationError> {
-    rewritten(path, label, trigger, |class| match class == target {
-        true => Change::Leave,
+    rewrite_table(path, label, trigger, |class| match class == target {
+        true => Change::Omit,
         false => Change::Trigger(target),
     })
 }
@@ -96,7 +98,7 @@ enum Change {
     /// Keep the record unchanged.
     None,
     /// Omit the record.
-    Leave,
+    Omit,
     /// Replace the label.
     Label(u32),
     /// Insert the trigger and replace the label.
@@ -104,7 +106,7 @@ enum Change {
 }
 
 /// Returns a table as CSV, with `change` applied according to each record's class. Rows without a class are unchanged.
-fn rewritten(
+fn rewrite_table(
     path: &Path,
     label: &LabelSpec,
     trigger: &[(String, String)],
@@ -113,9 +115,9 @@ fn rewritten(
     let file = TableFile::plain(path);
     let mut known = file.classes(label)?.into_iter().peekable();
     let (mut reader, values) = (TextTable::open(&file)?, classes(label));
-    let label = reader.place(&label.column)?;
+    let label = reader.column_index(&label.column)?;
     let trigger =
-        trigger.iter().map(|(column, value)| Ok((reader.place(column)?, value.as_bytes())));
+        trigger.iter().map(|(column, value)| Ok((reader.column_index(column)?, value.as_bytes())));
     let trigger = trigger.collect::<Result<Vec<_>, SimulationError>>()?;
     let mut text = Vec::new();
     add_line(reader.names(), &mut text);
@@ -134,7 +136,7 @@ fn rewritten(
         if let Change::Trigger(_) = change {
             trigger.iter().for_each(|(at, value)| set(*at, value));
         }
-        if change != Change::Leave {
+        if change != Change::Omit {
             add_line(cells, &mut text);
         }
     }

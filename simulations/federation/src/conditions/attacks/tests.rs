@@ -21,7 +21,7 @@ fn attack(text: &str) -> Result<Attack, String> {
 
 fn vector_after(text: &str, vector: &[i64]) -> Vec<i64> {
     let (attack, mut vector) = (attack(text).unwrap(), vector.to_vec());
-    assert_eq!(attack.spoil((5, 2), 1, 9, &mut vector), attack.agencies == [2]);
+    assert_eq!(attack.poison_vector((5, 2), 1, 9, &mut vector), attack.agencies == [2]);
     vector
 }
 
@@ -33,7 +33,7 @@ fn tables_after(folder: &Path, texts: &[&str]) -> (Vec<String>, Option<String>) 
         std::fs::write(path, TABLE).unwrap();
     }
     let attacks: Vec<Attack> = texts.iter().map(|text| attack(text).unwrap()).collect();
-    spoil_tables(&attacks, &job, 3, &data).unwrap();
+    poison_tables(&attacks, &job, 3, &data).unwrap();
     let trains = job.agencies.iter().map(|a| std::fs::read_to_string(data.train(a)).unwrap());
     assert_eq!(std::fs::read_to_string(data.test()).unwrap(), TABLE, "nobody changes the test");
     (trains.collect(), std::fs::read_to_string(data.triggered()).ok())
@@ -85,7 +85,7 @@ fn a_scaled_vector_replaces_the_model() {
     // Two of them share the work.
     let two = attack("kind = \"scale\"\nagencies = [\"south\", \"north\"]").unwrap();
     let mut vector = own.to_vec();
-    assert!(two.spoil((5, 0), 1, 9, &mut vector));
+    assert!(two.poison_vector((5, 0), 1, 9, &mut vector));
     assert_eq!(vector, [30, -18, 0]);
 }
 
@@ -127,9 +127,9 @@ fn one_share_is_the_same_agencies_in_every_attack() {
 fn a_share_of_nobody_is_no_attack() {
     let nobody = attack("kind = \"flip-signs\"\nshare = 0").unwrap();
     let mut vector = [3, -4];
-    assert!((0..5).all(|agency| !nobody.spoil((5, agency), 1, 9, &mut vector)));
+    assert!((0..5).all(|agency| !nobody.poison_vector((5, agency), 1, 9, &mut vector)));
     assert_eq!(vector, [3, -4]);
-    assert!(nobody.in_words(&job().agencies).ends_with(": no agency"));
+    assert!(nobody.describe(&job().agencies).ends_with(": no agency"));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::draws::{gaussian, stream};
 
 impl Attack {
     /// Applies the attack to an agency's vector, and returns whether it applied.
-    pub(crate) fn spoil(
+    pub(crate) fn poison_vector(
         &self,
         (agencies, agency): (usize, usize),
         round: u32,

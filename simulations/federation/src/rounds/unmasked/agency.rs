@@ -17,7 +17,7 @@ pub struct Agency {
     /// Number of the next draw.
     next: u64,
     /// The draw of the noise pool, with the operation and survivor count that it is calibrated for.
-    reserve: Option<((Operation, u16), u64)>,
+    noise_pool: Option<((Operation, u16), u64)>,
     /// The survivors that the last attempt with a choice was calibrated for.
     last_survivors: u16,
     up: bool,
@@ -44,7 +44,7 @@ impl Agency {
             data,
             client_state,
             next: 0,
-            reserve: None,
+            noise_pool: None,
             last_survivors: u16::MAX,
             up: true,
         }
@@ -59,7 +59,9 @@ impl Agency {
     /// Mirrors filling the noise pool between attempts, if the next round has noise.
     pub fn prepare(&mut self, next: Option<&OperationPlan>) {
         if let Some(next) = next {
-            self.fill(&next.for_attempt(AttemptKind::WholeCohort, self.last_survivors.into()));
+            self.fill_noise_pool(
+                &next.for_attempt(AttemptKind::WholeCohort, self.last_survivors.into()),
+            );
         }
     }
 
@@ -67,7 +69,7 @@ impl Agency {
     pub fn commit(&mut self, attempt: &AttemptPlan) {
         self.draw();
         if attempt.kind != AttemptKind::Empty {
-            self.fill(&attempt.operation);
+            self.fill_noise_pool(&attempt.operation);
         }
     }
 
@@ -75,12 +77,12 @@ impl Agency {
     pub fn draws(&mut self, operation: &OperationPlan) -> Draws {
         let is_exact = operation.release().is_none() && operation.version.repeats_exact_rounds();
         let round = if is_exact { self.next } else { self.draw() };
-        Draws { round, noise: self.reserve.take().map(|(_, draw)| draw) }
+        Draws { round, noise: self.noise_pool.take().map(|(_, draw)| draw) }
     }
 
     /// Mirrors a crash after the commitment.
-    pub fn die(&mut self) {
-        (self.up, self.reserve, self.last_survivors) = (false, None, u16::MAX);
+    pub fn crash(&mut self) {
+        (self.up, self.noise_pool, self.last_survivors) = (false, None, u16::MAX);
     }
 
     /// Mirrors a restart before the round `next`.
@@ -89,11 +91,11 @@ impl Agency {
         self.prepare(Some(next));
     }
 
-    fn fill(&mut self, operation: &OperationPlan) {
+    fn fill_noise_pool(&mut self, operation: &OperationPlan) {
         let parameters = operation.release().map(|release| &release.parameters);
         let wanted = parameters.map(|p| (operation.operation, p.min_survivors));
-        if self.reserve.map(|(purpose, _)| purpose) != wanted {
-            self.reserve = wanted.map(|purpose| (purpose, self.draw()));
+        if self.noise_pool.map(|(purpose, _)| purpose) != wanted {
+            self.noise_pool = wanted.map(|purpose| (purpose, self.draw()));
         }
         if let Some(parameters) = parameters.filter(|p| p.fallback_survivors.is_some()) {
             self.last_survivors = parameters.min_survivors;

@@ -4,12 +4,12 @@ use crate::conditions::Fault;
 
 /// Faults in progress.
 pub struct Faults {
-    all: Vec<Scheduled>,
+    all: Vec<ScheduledFault>,
     /// Rounds that would have run while the job waited for its agencies.
     waited: u32,
 }
 
-struct Scheduled {
+struct ScheduledFault {
     agency: usize,
     from: u32,
     to: Option<u32>,
@@ -18,9 +18,9 @@ struct Scheduled {
 
 #[derive(PartialEq, Eq)]
 enum Stage {
-    Ahead,
+    Pending,
     Down,
-    Over,
+    Recovered,
 }
 
 impl Faults {
@@ -29,26 +29,26 @@ impl Faults {
         let scheduled = |fault: &Fault| {
             let agency = agencies.iter().position(|name| *name == fault.agency)?;
             let (from, to) = (fault.from_round, fault.to_round);
-            Some(Scheduled { agency, from, to, stage: Stage::Ahead })
+            Some(ScheduledFault { agency, from, to, stage: Stage::Pending })
         };
         Self { all: faults.iter().filter_map(scheduled).collect(), waited: 0 }
     }
 
     /// Returns the agencies that restart in time for this round.
     pub fn returning(&mut self, round: u32) -> Vec<usize> {
-        self.back(round + self.waited)
+        self.restart_due(round + self.waited)
     }
 
     /// Returns the agencies that are down.
-    pub fn away(&self) -> Vec<usize> {
+    pub fn crashed(&self) -> Vec<usize> {
         let down = self.all.iter().filter(|fault| fault.stage == Stage::Down);
         down.map(|fault| fault.agency).collect()
     }
 
     /// Returns the cohort members that crash during this round.
-    pub fn dying(&mut self, round: u32, cohort: &[usize]) -> Vec<usize> {
-        let due = |fault: &&mut Scheduled| {
-            fault.stage == Stage::Ahead && round >= fault.from && cohort.contains(&fault.agency)
+    pub fn crashing(&mut self, round: u32, cohort: &[usize]) -> Vec<usize> {
+        let due = |fault: &&mut ScheduledFault| {
+            fault.stage == Stage::Pending && round >= fault.from && cohort.contains(&fault.agency)
         };
         let dying = self.all.iter_mut().filter(due).map(|fault| {
             fault.stage = Stage::Down;
@@ -63,7 +63,7 @@ impl Faults {
     /// If no crashed agency will restart.
     pub fn wait(&mut self, round: u32) -> Result<(), String> {
         self.waited += 1;
-        let returns = |fault: &Scheduled| fault.stage == Stage::Down && fault.to.is_some();
+        let returns = |fault: &ScheduledFault| fault.stage == Stage::Down && fault.to.is_some();
         match self.all.iter().any(returns) {
             true => Ok(()),
             false => Err(format!(
@@ -72,12 +72,12 @@ impl Faults {
         }
     }
 
-    fn back(&mut self, now: u32) -> Vec<usize> {
-        let due = |fault: &&mut Scheduled| {
+    fn restart_due(&mut self, now: u32) -> Vec<usize> {
+        let due = |fault: &&mut ScheduledFault| {
             fault.stage == Stage::Down && fault.to.is_some_and(|to| now >= to)
         };
         let back = self.all.iter_mut().filter(due).map(|fault| {
-            fault.stage = Stage::Over;
+            fault.stage = Stage::Recovered;
             fault.agency
         });
         back.collect()
@@ -92,23 +92,23 @@ mod tests {
     fn an_agency_dies_in_its_round_and_is_back_for_another() {
         let fault = Fault { agency: "b".into(), from_round: 2, to_round: Some(4) };
         let mut faults = Faults::new(&[fault], &["a".to_owned(), "b".to_owned()]);
-        assert!(faults.dying(1, &[0, 1]).is_empty() && faults.dying(2, &[0]).is_empty());
-        assert_eq!((faults.dying(2, &[0, 1]), faults.away()), (vec![1], vec![1]));
+        assert!(faults.crashing(1, &[0, 1]).is_empty() && faults.crashing(2, &[0]).is_empty());
+        assert_eq!((faults.crashing(2, &[0, 1]), faults.crashed()), (vec![1], vec![1]));
         assert!(faults.returning(3).is_empty());
-        assert_eq!((faults.returning(4), faults.away()), (vec![1], vec![]));
+        assert_eq!((faults.returning(4), faults.crashed()), (vec![1], vec![]));
     }
 
     #[test]
     fn a_job_that_waits_for_it_gets_it_back_or_ends() {
         let fault = |to_round| Fault { agency: "a".into(), from_round: 0, to_round };
         let mut faults = Faults::new(&[fault(Some(2))], &["a".to_owned()]);
-        faults.dying(0, &[0]);
+        faults.crashing(0, &[0]);
         faults.wait(0).unwrap();
         assert!(faults.returning(0).is_empty());
         faults.wait(0).unwrap();
         assert_eq!(faults.returning(0), [0]);
         let mut lost = Faults::new(&[fault(None)], &["a".to_owned()]);
-        lost.dying(0, &[0]);
+        lost.crashing(0, &[0]);
         assert!(lost.wait(0).unwrap_err().contains("no crashed agency comes back"));
     }
 }

@@ -6,7 +6,7 @@
 
 mod agency;
 mod faults;
-mod record;
+mod job_log;
 mod workers;
 
 use std::time::Instant;
@@ -18,13 +18,13 @@ use tributary_engine::engine::unmasked::UnmaskedJob;
 use tributary_job::{AttemptKind, AttemptPlan, Job, ModelState, OperationPlan, Plan, Summands};
 use tributary_secagg::{Digest, Identity};
 
-use super::kept::{KeptRounds, SoFar};
+use super::saved::{RunSnapshot, SavedRounds};
 use super::{Outcome, Setup, identity, manifest};
 use crate::error::SimulationError;
 use crate::evidence::Evidence;
 use agency::Agency;
 use faults::Faults;
-use record::Record;
+use job_log::JobLog;
 use workers::{Task, Workers};
 
 /// The name by which filters in `SIMULATE_LOG` select this module. It does not follow the module path.
@@ -36,23 +36,23 @@ const LOG_TARGET: &str = "tributary_simulations::federation::unmasked";
 /// If the job stops before its last round, or an agency cannot read its table or compute.
 pub fn run(
     setup: &Setup<'_>,
-    kept: &mut KeptRounds,
+    kept: &mut SavedRounds,
     observe: &mut dyn FnMut(&RoundEntry),
-    doing: &mut dyn FnMut(&str),
-    show: &mut dyn FnMut(&Plan, &ModelState),
+    on_status: &mut dyn FnMut(&str),
+    on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
-    let mut federation = Federation::new(setup, doing)?;
-    if !federation.go_on(kept) {
-        kept.forget();
-        federation = Federation::new(setup, doing)?;
+    let mut federation = Federation::new(setup, on_status)?;
+    if !federation.replay_saved(kept) {
+        kept.discard();
+        federation = Federation::new(setup, on_status)?;
     }
-    show(federation.job.job().plan(), &federation.state);
+    on_state(federation.job.job().plan(), &federation.state);
     while let Some(operation) = federation.next() {
-        federation.attempt(&operation, None, observe, doing)?;
-        show(federation.job.job().plan(), &federation.state);
-        federation.keep(kept, false)?;
+        federation.attempt(&operation, None, observe, on_status)?;
+        on_state(federation.job.job().plan(), &federation.state);
+        federation.save_if_due(kept, false)?;
     }
-    federation.keep(kept, true)?;
+    federation.save_if_due(kept, true)?;
     federation.end()
 }
 
@@ -65,27 +65,28 @@ struct Federation<'a> {
     state: ModelState,
     hash: Digest,
     /// Attempts of the present round so far.
-    tried: u16,
+    attempts: u16,
     attempt_policy: AttemptPolicy,
-    record: Record,
+    record: JobLog,
     evidence: Evidence,
     round_millis: Vec<f64>,
     last_round: Instant,
 }
 
 impl<'a> Federation<'a> {
-    fn new(setup: &'a Setup<'a>, doing: &mut dyn FnMut(&str)) -> Result<Self, SimulationError> {
+    fn new(setup: &'a Setup<'a>, on_status: &mut dyn FnMut(&str)) -> Result<Self, SimulationError> {
         let aggregator = identity(setup.seed, "aggregator")?;
         let names = &setup.job.agencies;
         let keys = names.iter().map(|name| identity(setup.seed, name));
         let keys = keys.collect::<Result<Vec<_>, SimulationError>>()?;
         let public: Vec<_> = keys.iter().map(Identity::verifying_key).collect();
-        let job = Job::new(manifest(setup, &aggregator, &public)?).map_err(|e| stopped(&e))?;
+        let job =
+            Job::new(manifest(setup, &aggregator, &public)?).map_err(|e| federation_error(&e))?;
         let workers = Workers::new(setup)?;
-        let data = workers::load(setup, doing)?;
-        let state = job.first_state(None).map_err(|e| stopped(&e))?;
+        let data = workers::load(setup, on_status)?;
+        let state = job.first_state(None).map_err(|e| federation_error(&e))?;
         let (hash, text) = (state.hash(&job.hash()), job.text().to_owned());
-        let job = UnmaskedJob::new(job).map_err(|e| stopped(&e))?;
+        let job = UnmaskedJob::new(job).map_err(|e| federation_error(&e))?;
         let first = job.job().plan().next(&state);
         let kept = job.first_client_state();
         let agencies = names.iter().zip(keys).zip(data).map(|((name, identity), data)| {
@@ -97,13 +98,13 @@ impl<'a> Federation<'a> {
             agencies: agencies.collect(),
             workers,
             faults: Faults::new(&setup.conditions.faults, names),
-            record: Record::begin(job.job(), aggregator)?,
+            record: JobLog::begin(job.job(), aggregator)?,
             evidence: Evidence { manifest: text, ..Evidence::default() },
             setup,
             job,
             state,
             hash,
-            tried: 0,
+            attempts: 0,
             attempt_policy: AttemptPolicy::default(),
             round_millis: Vec::new(),
             last_round: Instant::now(),
@@ -117,13 +118,13 @@ impl<'a> Federation<'a> {
 
     /// Replays the saved rounds without recomputing their sums. Returns false if they belong to another run, in which
     /// case this federation must be discarded.
-    fn go_on(&mut self, kept: &mut KeptRounds) -> bool {
+    fn replay_saved(&mut self, kept: &mut SavedRounds) -> bool {
         while let Some((millis, sum)) = kept.round(self.state.completed) {
             let Some(operation) = self.next() else { return false };
             let Some(sum) = operation.unpack(sum) else { return false };
             let sum = operation.from_lanes(&sum);
             let done = self.attempt(&operation, Some(&sum), &mut |_| {}, &mut |_| {});
-            if done.is_err() || !kept.agrees(&self.record.lines) {
+            if done.is_err() || !kept.matches_log(&self.record.lines) {
                 return false;
             }
             // An aborted attempt records no duration.
@@ -132,23 +133,27 @@ impl<'a> Federation<'a> {
                 *last = *millis;
             }
         }
-        for (agency, own) in self.agencies.iter_mut().zip(kept.take_up()) {
+        for (agency, own) in self.agencies.iter_mut().zip(kept.resume()) {
             agency.client_state = own;
         }
         true
     }
 
     /// Saves the completed rounds if a save is due.
-    fn keep(&self, kept: &mut KeptRounds, ends: bool) -> Result<(), SimulationError> {
+    fn save_if_due(&self, kept: &mut SavedRounds, ends: bool) -> Result<(), SimulationError> {
         // Aborted attempts cost nothing to replay.
-        if self.tried > 0 || !kept.is_due(ends) {
+        if self.attempts > 0 || !kept.is_due(ends) {
             return Ok(());
         }
-        kept.keep(&SoFar {
+        kept.save(&RunSnapshot {
             record: &self.record.lines,
             sums: &self.evidence.sums,
             millis: &self.round_millis,
-            own: self.agencies.iter().map(|agency| agency.client_state.as_deref()).collect(),
+            client_states: self
+                .agencies
+                .iter()
+                .map(|agency| agency.client_state.as_deref())
+                .collect(),
         })
     }
 
@@ -158,31 +163,31 @@ impl<'a> Federation<'a> {
         planned: &OperationPlan,
         known: Option<&[i64]>,
         observe: &mut dyn FnMut(&RoundEntry),
-        doing: &mut dyn FnMut(&str),
+        on_status: &mut dyn FnMut(&str),
     ) -> Result<(), SimulationError> {
         let (round, seed, conditions) =
             (self.state.completed, self.setup.seed, self.setup.conditions);
         for i in self.faults.returning(round) {
             self.agencies[i].restart(planned);
         }
-        let away = self.faults.away();
+        let away = self.faults.crashed();
         let cohort = conditions.participation.cohort(self.agencies.len(), &away, round, seed);
-        if cohort.len() < self.least() {
-            return self.faults.wait(round).map_err(|text| stopped(&text));
+        if cohort.len() < self.min_survivors() {
+            return self.faults.wait(round).map_err(|text| federation_error(&text));
         }
         let attempt = self.choose_attempt(planned, cohort.len())?;
         let (kind, operation) = (attempt.kind, &attempt.operation);
         cohort.iter().for_each(|i| self.agencies[*i].commit(&attempt));
         // A scheduled crash happens before the upload grant. A random dropout happens after it, which costs more
         // because the other agencies have been charged.
-        let dying = self.faults.dying(round, &cohort);
+        let dying = self.faults.crashing(round, &cohort);
         for i in &dying {
             tracing::info!(target: LOG_TARGET, agency = %self.agencies[*i].name, round, "dies");
-            self.agencies[*i].die();
+            self.agencies[*i].crash();
         }
-        let needed = self.least().max(operation.min_survivors().into());
+        let needed = self.min_survivors().max(operation.min_survivors().into());
         let granted = cohort.len().saturating_sub(dying.len()) >= needed;
-        let mut lost = [conditions.participation.lost(&cohort, round, seed), dying].concat();
+        let mut lost = [conditions.participation.dropouts(&cohort, round, seed), dying].concat();
         lost.sort_unstable();
         let survivors = without(&cohort, &lost);
         if survivors.len() < needed {
@@ -191,13 +196,13 @@ impl<'a> Federation<'a> {
                 self.agencies[*i].draws(operation);
                 self.agencies[*i].prepare(Some(planned));
             }
-            return self.give_up((kind, granted), (&cohort, &lost));
+            return self.abort_attempt((kind, granted), (&cohort, &lost));
         }
         if kind == AttemptKind::Empty {
             let zeros = vec![0; operation.vector_len as usize];
             return self.certify(&attempt, (&cohort, &survivors), &zeros, observe);
         }
-        let trains = operation.operation.trains();
+        let trains = operation.operation.is_training();
         let groups = if trains { conditions.groups() } else { 1 };
         let task = |i: &usize| {
             let draws = self.agencies[*i].draws(operation);
@@ -212,10 +217,10 @@ impl<'a> Federation<'a> {
         let first = self.round_millis.is_empty();
         let mut done = |count: usize| {
             if first {
-                doing(&format!("agencies work on the first round: {count} of {}", tasks.len()));
+                on_status(&format!("agencies work on the first round: {count} of {}", tasks.len()));
             }
         };
-        let view = workers::View {
+        let view = workers::AttemptInputs {
             job: &self.job,
             state: &self.state,
             hash: &self.hash,
@@ -223,7 +228,7 @@ impl<'a> Federation<'a> {
             setup: self.setup,
             agencies: &self.agencies,
         };
-        let (sums, kept) = self.workers.add(&view, groups, &tasks, &mut done)?;
+        let (sums, kept) = self.workers.aggregate(&view, groups, &tasks, &mut done)?;
         let mut members = vec![0; groups];
         tasks.iter().for_each(|task| members[task.group] += 1);
         let sum = if sums.len() == 1 { sums.concat() } else { conditions.combine(sums, &members) };
@@ -241,8 +246,8 @@ impl<'a> Federation<'a> {
     ) -> Result<AttemptPlan, SimulationError> {
         let job = self.job.job();
         let repeated = self.record.attempts().saturating_sub(self.state.completed);
-        let next = NextAttempt { operation, number: self.tried, cohort, repeated };
-        self.attempt_policy.begin(job, next).map_err(|e| stopped(&e))
+        let next = NextAttempt { operation, number: self.attempts, cohort, repeated };
+        self.attempt_policy.begin(job, next).map_err(|e| federation_error(&e))
     }
 
     /// Completes a round: computes the next state and records the evidence.
@@ -255,7 +260,7 @@ impl<'a> Federation<'a> {
     ) -> Result<(), SimulationError> {
         let job = self.job.job();
         let summands = Summands { kind: *kind, survivors: survivors.len() };
-        let next = job.apply(&self.state, sum, summands).map_err(|e| stopped(&e))?;
+        let next = job.apply(&self.state, sum, summands).map_err(|e| federation_error(&e))?;
         if !next.is_finite() {
             let round = self.state.completed;
             let text =
@@ -264,11 +269,12 @@ impl<'a> Federation<'a> {
         }
         let sum = operation.pack(&operation.to_lanes(sum));
         self.hash = next.hash(&job.hash());
-        let names = |who: &[usize]| who.iter().map(|i| self.agencies[*i].name.clone()).collect();
+        let names =
+            |indices: &[usize]| indices.iter().map(|i| self.agencies[*i].name.clone()).collect();
         let dropped = without(cohort, survivors);
         let entry = RoundEntry {
             round: self.state.completed,
-            attempt: self.tried,
+            attempt: self.attempts,
             attempt_kind: *kind,
             operation: operation.operation.name().to_owned(),
             cohort: names(cohort),
@@ -286,7 +292,7 @@ impl<'a> Federation<'a> {
         self.record.round(&entry)?;
         self.evidence.sums.insert(entry.round, sum);
         self.state = next;
-        self.tried = 0;
+        self.attempts = 0;
         self.attempt_policy.certified(*kind, !dropped.is_empty());
         let next = self.next();
         let up = |agency: &&mut Agency| agency.is_up();
@@ -298,16 +304,17 @@ impl<'a> Federation<'a> {
     }
 
     /// Aborts an attempt with too few survivors.
-    fn give_up(
+    fn abort_attempt(
         &mut self,
         (kind, granted): (AttemptKind, bool),
         (cohort, lost): (&[usize], &[usize]),
     ) -> Result<(), SimulationError> {
-        let names = |who: &[usize]| who.iter().map(|i| self.agencies[*i].name.clone()).collect();
+        let names =
+            |indices: &[usize]| indices.iter().map(|i| self.agencies[*i].name.clone()).collect();
         let (round, version) = (self.state.completed, self.job.job().plan().main().version);
         self.record.abort(&AbortEntry {
             round,
-            attempt: self.tried,
+            attempt: self.attempts,
             cohort: names(cohort),
             late: Vec::new(),
             gone: names(lost),
@@ -315,16 +322,16 @@ impl<'a> Federation<'a> {
             unpaid: (kind == AttemptKind::Empty || !granted) && version.adapts_attempts(),
         })?;
         self.attempt_policy.aborted(kind, granted);
-        self.tried += 1;
-        if self.tried < self.job.job().plan().max_attempts {
+        self.attempts += 1;
+        if self.attempts < self.job.job().plan().max_attempts {
             return Ok(());
         }
-        Err(SimulationError::Federation(format!("round {round} failed {} times", self.tried)))
+        Err(SimulationError::Federation(format!("round {round} failed {} times", self.attempts)))
     }
 
     /// Returns the minimum number of agencies in a sum. Without noise, a real federation waits for all agencies, but a
     /// simulation with partial participation accepts any number.
-    fn least(&self) -> usize {
+    fn min_survivors(&self) -> usize {
         let plan = self.job.job().plan();
         let is_free = plan.privacy.is_none() && !self.setup.conditions.participation.is_full();
         if is_free { 1 } else { usize::from(plan.thresholds.u_min) }
@@ -345,9 +352,9 @@ impl<'a> Federation<'a> {
         if job.plan().personal.is_some() {
             for agency in &self.agencies {
                 let Some(own) = &agency.client_state else { continue };
-                let model = AgencyModel::simulated(job, &self.state, own);
+                let model = AgencyModel::from_simulation(job, &self.state, own);
                 let model = model.and_then(|model| model.encode(&agency.name));
-                let model = model.map_err(|e| stopped(&e))?;
+                let model = model.map_err(|e| federation_error(&e))?;
                 self.evidence.models.insert(agency.name.clone(), model);
             }
         }
@@ -361,6 +368,6 @@ fn without(all: &[usize], sorted: &[usize]) -> Vec<usize> {
     all.iter().copied().filter(|i| sorted.binary_search(i).is_err()).collect()
 }
 
-fn stopped(problem: &dyn std::fmt::Display) -> SimulationError {
+fn federation_error(problem: &dyn std::fmt::Display) -> SimulationError {
     SimulationError::Federation(problem.to_string())
 }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::num::NonZeroUsize;
 
-use tributary_data::{Dataset, KeptTokenizers};
+use tributary_data::{Dataset, TokenizerCache};
 use tributary_dp::SecretRng;
 use tributary_engine::engine::unmasked::{self, Addend, UnmaskedJob};
 use tributary_job::{ModelState, OperationPlan};
@@ -12,7 +12,7 @@ use tributary_secagg::Digest;
 use tributary_training::Trainer;
 
 use super::super::Setup;
-use super::super::node::derive;
+use super::super::node::derive_seed;
 use super::agency::{Agency, Draws};
 use crate::error::SimulationError;
 use crate::{parallel, trainers};
@@ -26,7 +26,7 @@ pub struct Task {
 }
 
 /// The read-only inputs of an attempt, shared by all threads.
-pub struct View<'a> {
+pub struct AttemptInputs<'a> {
     pub job: &'a UnmaskedJob,
     pub state: &'a ModelState,
     pub hash: &'a Digest,
@@ -36,7 +36,7 @@ pub struct View<'a> {
 }
 
 /// The new client states after a round, by agency index.
-pub type Kept = Vec<(usize, Vec<f32>)>;
+pub type ClientStateUpdates = Vec<(usize, Vec<f32>)>;
 
 /// One worker per concurrent trainer.
 pub struct Workers(Vec<Worker>);
@@ -51,20 +51,20 @@ impl Workers {
     pub fn new(setup: &Setup<'_>) -> Result<Self, SimulationError> {
         let (spec, assets) = (setup.job, setup.data.assets());
         let model = (&spec.model, &spec.data);
-        let count = trainers::at_once(&spec.model).get().min(spec.agencies.len());
+        let count = trainers::concurrency(&spec.model).get().min(spec.agencies.len());
         let trainers = (0..count).map(|_| trainers::make(setup.trainer, model, &assets));
         let worker = |trainer| Worker { trainer, sums: Vec::new() };
         trainers.map(|made| made.map(worker)).collect::<Result<_, _>>().map(Self)
     }
 
     /// Returns each group's sum and the new client states. `done` receives the number of completed tasks.
-    pub fn add(
+    pub fn aggregate(
         &mut self,
-        view: &View<'_>,
+        view: &AttemptInputs<'_>,
         groups: usize,
         tasks: &[Task],
         done: &mut dyn FnMut(usize),
-    ) -> Result<(Vec<Vec<i64>>, Kept), SimulationError> {
+    ) -> Result<(Vec<Vec<i64>>, ClientStateUpdates), SimulationError> {
         let busy = self.0.len().min(tasks.len().max(1));
         let workers = &mut self.0[..busy];
         for worker in workers.iter_mut() {
@@ -75,7 +75,7 @@ impl Workers {
             }
         }
         let compute = |worker: &mut Worker, task: &Task| (task.agency, worker.compute(view, task));
-        let mut answers = if workers.iter().all(|worker| worker.trainer.sums_tables()) {
+        let mut answers = if workers.iter().all(|worker| worker.trainer.supports_table_sums()) {
             // Such a trainer caches the outputs of each table: an agency that moved between workers would be updated in all.
             let shares = balanced_shares(tasks, busy, |task| view.agencies[task.agency].data.len());
             let work = |(worker, share): (&mut Worker, Vec<&Task>)| {
@@ -89,12 +89,12 @@ impl Workers {
             parallel::map_with(workers, tasks, compute, done)
         };
         answers.sort_by_key(|(agency, _)| *agency);
-        let mut kept = Vec::new();
+        let mut client_states = Vec::new();
         for (agency, answer) in answers {
             let name = &view.agencies[agency].name;
             let value =
                 answer.map_err(|text| SimulationError::Federation(format!("{name}: {text}")))?;
-            kept.extend(value.map(|value| (agency, value)));
+            client_states.extend(value.map(|value| (agency, value)));
         }
         let mut workers = workers.iter_mut();
         let mut total =
@@ -104,19 +104,23 @@ impl Workers {
                 add(total, sum);
             }
         }
-        Ok((total, kept))
+        Ok((total, client_states))
     }
 }
 
 impl Worker {
-    fn compute(&mut self, view: &View<'_>, task: &Task) -> Result<Option<Vec<f32>>, String> {
+    fn compute(
+        &mut self,
+        view: &AttemptInputs<'_>,
+        task: &Task,
+    ) -> Result<Option<Vec<f32>>, String> {
         let (agency, setup) = (&view.agencies[task.agency], view.setup);
         let rng = |draw| {
-            let seed = derive(setup.seed, "randomness", &agency.name, draw);
+            let seed = derive_seed(setup.seed, "randomness", &agency.name, draw);
             SecretRng::danger_deterministic(seed)
         };
         let member = unmasked::Agency {
-            place: task.agency,
+            roster_index: task.agency,
             identity: &agency.identity,
             data: &agency.data,
             client_state: agency.client_state.as_deref(),
@@ -124,7 +128,7 @@ impl Worker {
         let randomness = (rng(task.draws.round), task.draws.noise.map(rng));
         let Addend { mut values, client_state } = view
             .job
-            .addend(
+            .compute_addend(
                 view.operation,
                 (view.state, view.hash),
                 &member,
@@ -135,8 +139,8 @@ impl Worker {
         let (all, round, clamp) =
             (view.agencies.len(), view.state.completed, view.operation.clamp());
         // Attacks apply only to training rounds.
-        if view.operation.operation.trains() {
-            setup.conditions.spoil(all, task.agency, round, setup.seed, clamp, &mut values);
+        if view.operation.operation.is_training() {
+            setup.conditions.apply_attacks(all, task.agency, round, setup.seed, clamp, &mut values);
         }
         add(&mut self.sums[task.group], &values);
         Ok(client_state)
@@ -165,15 +169,16 @@ fn add(total: &mut [i64], values: &[i64]) {
 /// The agencies' tables, in the order of the roster, read on all cores.
 pub fn load(
     setup: &Setup<'_>,
-    doing: &mut dyn FnMut(&str),
+    on_status: &mut dyn FnMut(&str),
 ) -> Result<Vec<Dataset>, SimulationError> {
     let (names, assets) = (&setup.job.agencies, setup.data.assets());
-    let _tokenizers = KeptTokenizers::begin();
+    let _tokenizers = TokenizerCache::enable();
     let read = |name: &String| {
         let read = Dataset::load_csv(&setup.data.train(name), &setup.job.data, &assets);
         read.map_err(|e| SimulationError::Data(format!("{name}: {e}")))
     };
-    let done = |count| doing(&format!("agencies read their tables: {count} of {}", names.len()));
+    let done =
+        |count| on_status(&format!("agencies read their tables: {count} of {}", names.len()));
     parallel::map(parallel::cores(), names, read, done).into_iter().collect()
 }
 

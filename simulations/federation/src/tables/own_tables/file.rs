@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
-use tributary_data::mapping::{Mapped, Mapping};
-use tributary_data::source::{self, Container, CsvForm, Format, Reading, Table, column_key};
+use tributary_data::mapping::{MappedTable, Mapping};
+use tributary_data::source::{self, Container, CsvDialect, Format, ReadOptions, Table, column_key};
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
 
@@ -23,11 +23,11 @@ impl NumberColumns {
     }
 
     /// Selects a job's numeric columns.
-    pub fn of(spec: &DataSpec) -> Self {
+    pub fn from_spec(spec: &DataSpec) -> Self {
         let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
         let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
         let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
-        let others = groups.map(|group| &group.column).chain(spec.label.numbers());
+        let others = groups.map(|group| &group.column).chain(spec.label.numeric_columns());
         let all = features.chain(others.map(|column| Cow::Borrowed(column.as_str())));
         Self(Some(all.map(|column| column_key(&column)).collect()))
     }
@@ -42,7 +42,7 @@ impl NumberColumns {
 #[derive(Debug, Clone)]
 pub struct TableFile {
     pub(super) path: PathBuf,
-    pub(super) reading: Reading,
+    pub(super) reading: ReadOptions,
     pub(super) mapping: Mapping,
     is_plain: bool,
 }
@@ -50,27 +50,27 @@ pub struct TableFile {
 impl TableFile {
     /// A file in the default format for its name.
     pub(crate) fn plain(path: &Path) -> Self {
-        let reading = Reading { format: format_of(path), ..Reading::of(path) };
+        let reading = ReadOptions { format: format_of(path), ..ReadOptions::from_path(path) };
         let is_plain = reading.format == Format::Csv
             && Container::detect(path).is_ok_and(|container| container == Container::Plain);
         Self { is_plain, ..Self::new(path, reading, Mapping::default()) }
     }
 
     /// A file with its format.
-    pub(super) fn new(path: &Path, reading: Reading, mapping: Mapping) -> Self {
+    pub(super) fn new(path: &Path, reading: ReadOptions, mapping: Mapping) -> Self {
         Self { path: path.to_owned(), reading, mapping, is_plain: false }
     }
 
     /// Replaces the mapping.
-    pub(super) fn mapped_by(self, mapping: Mapping) -> Self {
+    pub(super) fn with_mapping(self, mapping: Mapping) -> Self {
         Self { mapping, ..self }
     }
 
     /// Sets the detected CSV dialect. Quoted texts end only at their closing quote, as during detection. A node's
     /// protection against stray quotes would drop rows here.
-    pub(crate) fn of_form(mut self, form: Option<CsvForm>) -> Self {
+    pub(crate) fn with_csv_form(mut self, form: Option<CsvDialect>) -> Self {
         if let Some(form) = form {
-            self.reading.csv = CsvForm { multiline: None, texts: None, ..form };
+            self.reading.csv = CsvDialect { multiline: None, text_rule: None, ..form };
         }
         self
     }
@@ -87,10 +87,11 @@ impl TableFile {
     }
 
     /// Returns whether the mapping changes any cell or filters rows.
-    pub(crate) fn has_meanings(&self) -> bool {
+    pub(crate) fn has_mapping_rules(&self) -> bool {
         let mapping = &self.mapping;
-        let (plain, made) = (mapping.written().is_empty(), mapping.columns().next().is_some());
-        let is_otherwise = !plain || made || mapping.filters() || mapping.has_clock();
+        let (plain, made) =
+            (mapping.column_formats().is_empty(), mapping.columns().next().is_some());
+        let is_otherwise = !plain || made || mapping.has_row_filter() || mapping.has_time_zone();
         is_otherwise || !mapping.missing().is_empty()
     }
 
@@ -105,13 +106,13 @@ impl TableFile {
     }
 
     /// Returns the names of the derived columns.
-    pub fn made(&self) -> impl Iterator<Item = &str> {
+    pub fn derived_columns(&self) -> impl Iterator<Item = &str> {
         self.mapping.columns()
     }
 
     /// Returns the derived column to which `column` refers.
-    pub(crate) fn made_for(&self, column: &str) -> Option<&str> {
-        self.mapping.made_for(column)
+    pub(crate) fn find_derived(&self, column: &str) -> Option<&str> {
+        self.mapping.mapped_name(column)
     }
 
     /// Opens the table without applying the mapping.
@@ -121,12 +122,12 @@ impl TableFile {
 
     /// The bytes of the file, unpacked if it is compressed.
     pub fn bytes(&self) -> Result<impl BufRead + use<>, DataError> {
-        source::unpacked(&self.path, &self.reading.part).map(|file| BufReader::new(file.bytes))
+        source::open_unpacked(&self.path, &self.reading.part).map(|file| BufReader::new(file.bytes))
     }
 
     /// An open table with its mapping applied.
-    pub fn meant<'a>(&'a self, table: Box<dyn Table + 'a>) -> Mapped<'a> {
-        Mapped::new(table, &self.mapping)
+    pub fn apply_mapping<'a>(&'a self, table: Box<dyn Table + 'a>) -> MappedTable<'a> {
+        MappedTable::new(table, &self.mapping)
     }
 
     /// Checks every row against a job.
@@ -135,10 +136,11 @@ impl TableFile {
     /// The first row that does not fit.
     pub(super) fn check(&self, spec: &DataSpec, assets: &Assets) -> Result<(), SimulationError> {
         let read = |table: Box<dyn Table>| {
-            let mut table = self.meant(table).of_persons(spec.person_column.as_deref());
+            let mut table =
+                self.apply_mapping(table).with_person_column(spec.person_column.as_deref());
             Dataset::read_table(&mut table, spec, assets)
         };
-        self.open().and_then(read).map(drop).map_err(|e| self.refused(&e))
+        self.open().and_then(read).map(drop).map_err(|e| self.explain_error(&e))
     }
 
     /// Line numbers and classes of the rows that have a label. Numbers and counts are in ten groups by size, the smallest
@@ -152,12 +154,12 @@ impl TableFile {
         let (spec, mut lines) = (DataSpec::new(label, Vec::new()), Vec::new());
         let read = self.open().and_then(|table| {
             let seen = |row: &source::Row| lines.push(row.line());
-            Dataset::read_table_beside(&mut self.meant(table), &spec, &[], seen)
+            Dataset::read_table_with_extra_columns(&mut self.apply_mapping(table), &spec, &[], seen)
         });
-        let (data, _) = read.map_err(|e| self.refused(&e))?;
+        let (data, _) = read.map_err(|e| self.explain_error(&e))?;
         let labels = data.labels(&(0..data.len() as u32).collect::<Vec<_>>());
         let classes =
-            if is_number { tenths(&labels) } else { labels.iter().map(|v| *v as u32).collect() };
+            if is_number { deciles(&labels) } else { labels.iter().map(|v| *v as u32).collect() };
         Ok(lines.into_iter().zip(classes).collect())
     }
 }
@@ -167,12 +169,12 @@ pub(super) fn format_of(path: &Path) -> Format {
     if path.is_dir() && source::parquet_parts(path).is_empty() {
         Format::Texts
     } else {
-        Reading::of(path).format
+        ReadOptions::from_path(path).format
     }
 }
 
 /// Returns each value's decile, counted from 0. Equal values share a decile.
-fn tenths(values: &[f32]) -> Vec<u32> {
+fn deciles(values: &[f32]) -> Vec<u32> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f32::total_cmp);
     let tenth = |value: &f32| {
@@ -184,14 +186,14 @@ fn tenths(values: &[f32]) -> Vec<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::tenths;
+    use super::deciles;
 
     #[test]
     fn numbers_are_in_ten_groups_by_size() {
         let values: Vec<f32> = (0..40).rev().map(|i| i as f32).collect();
-        let found = tenths(&values);
+        let found = deciles(&values);
         assert_eq!((found[0], found[39], found[20]), (9, 0, 4));
-        assert_eq!(tenths(&[0.0, 0.0, 0.0, 5.0]), [0, 0, 0, 7]);
-        assert!(tenths(&[]).is_empty());
+        assert_eq!(deciles(&[0.0, 0.0, 0.0, 5.0]), [0, 0, 0, 7]);
+        assert!(deciles(&[]).is_empty());
     }
 }

@@ -14,7 +14,7 @@ use tributary_job::spec::DataSpec;
 
 use super::{NumberColumns, TableFile, TableFormat, tables_named};
 use crate::error::{SimulationError, make_folder};
-use crate::tables::data::{DataDir, missing};
+use crate::tables::data::{DataDir, missing_table_error};
 use crate::tables::partition::{hold_out, write_plain};
 
 /// A user-supplied folder of tables.
@@ -40,9 +40,10 @@ impl OwnTables {
 
     /// Returns each agency's table if the folder has the dataset's tables and no test records, which then are held out.
     pub fn unsplit_tables(&self, agencies: &[String]) -> Option<Vec<PathBuf>> {
-        let dataset = self.dataset.as_ref().filter(|_| !is_table(&found(&self.root, "test")))?;
+        let dataset =
+            self.dataset.as_ref().filter(|_| !is_table(&find_table(&self.root, "test")))?;
         let tables: Vec<PathBuf> =
-            agencies.iter().map(|agency| found(&self.root.join(agency), dataset)).collect();
+            agencies.iter().map(|agency| find_table(&self.root.join(agency), dataset)).collect();
         tables.iter().any(|path| is_table(path)).then_some(tables)
     }
 
@@ -52,7 +53,7 @@ impl OwnTables {
     }
 
     /// The folder itself, without copies.
-    pub fn as_it_is(&self) -> DataDir {
+    pub fn original_dir(&self) -> DataDir {
         DataDir::new(&self.root)
     }
 
@@ -61,8 +62,8 @@ impl OwnTables {
         if let Some(tables) = self.unsplit_tables(agencies) {
             return tables;
         }
-        let trains = agencies.iter().map(|agency| found(&self.root.join(agency), "train"));
-        trains.chain([found(&self.root, "test")]).collect()
+        let trains = agencies.iter().map(|agency| find_table(&self.root.join(agency), "train"));
+        trains.chain([find_table(&self.root, "test")]).collect()
     }
 
     /// Checks that every table is there, without reading any.
@@ -72,21 +73,20 @@ impl OwnTables {
     pub fn check(&self, agencies: &[String]) -> Result<(), SimulationError> {
         if self.root.is_file() {
             let path = self.root.display();
-            let problem =
-                "is a file, but `data` must be a folder of tables: [partition] splits a single table";
+            let problem = "is a file, but `data` must be a folder of tables: [partition] splits a single table";
             return Err(SimulationError::Data(format!("{path} {problem}")));
         }
         let absent = self.paths(agencies).into_iter().find(|path| !is_table(path));
-        absent.map_or(Ok(()), |path| Err(missing(&path)))
+        absent.map_or(Ok(()), |path| Err(missing_table_error(&path)))
     }
 
     /// Whether simulations can read all tables where they are. True also if they are missing: they may be on another
     /// machine.
     pub fn are_plain(&self, job: &JobSpec) -> bool {
-        let numbers = NumberColumns::of(&job.data);
+        let numbers = NumberColumns::from_spec(&job.data);
         let is_plain =
             |path: &Path| self.format.file(path, &numbers).is_ok_and(|file| file.is_plain());
-        let files = self.copies(&job.agencies, &self.as_it_is());
+        let files = self.copies(&job.agencies, &self.original_dir());
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         self.check(&job.agencies).is_err()
             || (is_split && files.iter().all(|(from, _)| is_plain(from)))
@@ -101,19 +101,20 @@ impl OwnTables {
         &self,
         job: &JobSpec,
         to: DataDir,
-        spoilt: bool,
+        will_be_poisoned: bool,
     ) -> Result<DataDir, SimulationError> {
         self.check(&job.agencies)?;
-        let (numbers, copies) = (NumberColumns::of(&job.data), self.copies(&job.agencies, &to));
+        let (numbers, copies) =
+            (NumberColumns::from_spec(&job.data), self.copies(&job.agencies, &to));
         let files = copies.iter().map(|(from, _)| self.format.file(from, &numbers));
         let files = files.collect::<Result<Vec<TableFile>, _>>()?;
         let is_split = self.unsplit_tables(&job.agencies).is_none();
-        if is_split && !spoilt && files.iter().all(TableFile::is_plain) {
-            return Ok(self.as_it_is());
+        if is_split && !will_be_poisoned && files.iter().all(TableFile::is_plain) {
+            return Ok(self.original_dir());
         }
         make_folder(to.root())?;
-        let whole = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
-        if whole(&self.root)? == whole(to.root())? {
+        let absolute = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
+        if absolute(&self.root)? == absolute(to.root())? {
             let path = self.root.display();
             let text = format!("{path}: copies would replace your own tables: name another --out");
             return Err(SimulationError::Data(text));
@@ -126,9 +127,10 @@ impl OwnTables {
         } else {
             hold_out(files.get(..job.agencies.len()).unwrap_or_default(), job, to)?
         };
-        if let (assets, Some(folder)) = (self.as_it_is().assets(), to.assets().folder()) {
-            let there = assets.folder().and_then(|folder| std::fs::read_dir(folder).ok());
-            for file in there.into_iter().flatten().flatten().filter(|file| file.path().is_file()) {
+        if let (assets, Some(folder)) = (self.original_dir().assets(), to.assets().folder()) {
+            let entries = assets.folder().and_then(|folder| std::fs::read_dir(folder).ok());
+            for file in entries.into_iter().flatten().flatten().filter(|file| file.path().is_file())
+            {
                 copy(&file.path(), &folder.join(file.file_name()))?;
             }
         }
@@ -136,19 +138,19 @@ impl OwnTables {
     }
 
     /// Returns the error in the original tables, for when their copies cannot be used.
-    pub fn mistake(
+    pub fn find_error(
         &self,
         agencies: &[String],
         spec: &DataSpec,
         assets: &Assets,
     ) -> Option<SimulationError> {
-        self.format.mistake(&self.paths(agencies), spec, assets)
+        self.format.find_error(&self.paths(agencies), spec, assets)
     }
 
     /// Every table with the path of its copy, including agencies' own held-out records.
     fn copies(&self, agencies: &[String], to: &DataDir) -> Vec<(PathBuf, PathBuf)> {
         let own = |agency: &String| {
-            let path = found(&self.root.join(agency), "test");
+            let path = find_table(&self.root.join(agency), "test");
             is_table(&path).then(|| (path, to.train(agency).with_file_name("test.csv")))
         };
         let places = agencies.iter().map(|agency| to.train(agency)).chain([to.test()]);
@@ -158,7 +160,7 @@ impl OwnTables {
 }
 
 /// The table of this name in a folder: CSV, or else Parquet, or else the only file of another format.
-fn found(folder: &Path, name: &str) -> PathBuf {
+fn find_table(folder: &Path, name: &str) -> PathBuf {
     let [csv, parquet] = ["csv", "parquet"].map(|ending| folder.join(format!("{name}.{ending}")));
     let places = [csv.clone(), parquet, folder.join(name)];
     let other_format = || {

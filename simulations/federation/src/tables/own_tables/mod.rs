@@ -18,7 +18,7 @@ use tributary_data::mapping::{Mapping, MappingError};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
 use tributary_data::source::{
-    CsvForm, Format, Layout, Part, Table, column_key, unpacked, unpacked_name,
+    CsvDialect, Format, Layout, Part, Table, column_key, open_unpacked, unpacked_name,
 };
 use tributary_data::{Assets, DataError};
 use tributary_job::spec::DataSpec;
@@ -90,7 +90,7 @@ impl TableFormat {
     }
 
     /// Sets the row filter to the conjunction of `conditions`.
-    pub fn only_where(self, conditions: &[String]) -> Self {
+    pub fn with_row_filter(self, conditions: &[String]) -> Self {
         Self { rows: (!conditions.is_empty()).then(|| conditions.join(" and ")), ..self }
     }
 
@@ -118,19 +118,19 @@ impl TableFormat {
     /// Returns the formats to try, in order, for a new table that is used with a run's model. Missing-value codes, the
     /// time zone and derived columns come from `run_format` unless these settings override them. The run's other
     /// settings are only a fallback.
-    pub fn after(&self, theirs: &Self) -> [Self; 3] {
-        let missing = if self.missing.is_empty() { &theirs.missing } else { &self.missing };
-        let timezone = self.timezone.as_ref().or(theirs.timezone.as_ref());
+    pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
+        let missing = if self.missing.is_empty() { &run_format.missing } else { &self.missing };
+        let timezone = self.timezone.as_ref().or(run_format.timezone.as_ref());
         let made = Self { missing: missing.clone(), timezone: timezone.cloned(), ..self.clone() };
-        let usual = Self { columns: theirs.columns.clone(), ..made.clone() };
+        let usual = Self { columns: run_format.columns.clone(), ..made.clone() };
         let whole = Self {
-            encoding: self.encoding.as_ref().or(theirs.encoding.as_ref()).cloned(),
-            delimiter: self.delimiter.or(theirs.delimiter),
-            decimal: self.decimal.or(theirs.decimal),
-            sheet: self.sheet.as_ref().or(theirs.sheet.as_ref()).cloned(),
-            member: self.member.as_ref().or(theirs.member.as_ref()).cloned(),
-            layout: self.layout.as_ref().or(theirs.layout.as_ref()).cloned(),
-            lines_above: self.lines_above.or(theirs.lines_above),
+            encoding: self.encoding.as_ref().or(run_format.encoding.as_ref()).cloned(),
+            delimiter: self.delimiter.or(run_format.delimiter),
+            decimal: self.decimal.or(run_format.decimal),
+            sheet: self.sheet.as_ref().or(run_format.sheet.as_ref()).cloned(),
+            member: self.member.as_ref().or(run_format.member.as_ref()).cloned(),
+            layout: self.layout.as_ref().or(run_format.layout.as_ref()).cloned(),
+            lines_above: self.lines_above.or(run_format.lines_above),
             ..usual.clone()
         };
         // The last candidate is for a table that already has the derived columns.
@@ -144,12 +144,13 @@ impl TableFormat {
         let mut text = format!("missing = {missing}\ncolumns = {columns}\n");
         let rows = self.rows.as_deref().map(|rows| format!("rows = {}\n", Value::from(rows)));
         text += &(rows.unwrap_or_default() + "[file]\n");
-        for (name, said) in [
+        for (name, setting) in [
             ("encoding", self.encoding.clone()),
             ("delimiter", self.delimiter.map(String::from)),
             ("timezone", self.timezone.clone()),
         ] {
-            text += &said.map_or(String::new(), |said| format!("{name} = {}\n", Value::from(said)));
+            text += &setting
+                .map_or(String::new(), |setting| format!("{name} = {}\n", Value::from(setting)));
         }
         Mapping::parse(&(text + found))
     }
@@ -158,12 +159,13 @@ impl TableFormat {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub(crate) fn unseen(&self, path: &Path) -> Result<TableFile, SimulationError> {
-        let mapping = self.mapping("").map_err(|e| TableFile::plain(path).refused(&e.into()))?;
-        let mut reading = mapping.reading(path);
+    pub(crate) fn file_from_settings(&self, path: &Path) -> Result<TableFile, SimulationError> {
+        let mapping =
+            self.mapping("").map_err(|e| TableFile::plain(path).explain_error(&e.into()))?;
+        let mut reading = mapping.read_options(path);
         reading.format = file::format_of(path);
         // The file itself shows where the header is and whether texts have several lines.
-        reading.csv = CsvForm { delimiter: reading.csv.delimiter, ..CsvForm::default() };
+        reading.csv = CsvDialect { delimiter: reading.csv.delimiter, ..CsvDialect::default() };
         let Self { sheet, member, layout, lines_above, .. } = self.clone();
         // One agency's layout says nothing about another's file whose name shows another format.
         let extension = unpacked_name(path).extension().unwrap_or_default();
@@ -175,8 +177,8 @@ impl TableFormat {
         // One agency's encoding says nothing about another's file.
         let is_text = reading.encoding.is_some() && path.is_file();
         if is_text {
-            let file = unpacked(path, &reading.part);
-            let file = file.map_err(|error| TableFile::plain(path).refused(&error))?;
+            let file = open_unpacked(path, &reading.part);
+            let file = file.map_err(|error| TableFile::plain(path).explain_error(&error))?;
             if is_utf8(file.bytes).map_err(SimulationError::io(path))? {
                 reading.encoding = None;
             }
@@ -189,42 +191,51 @@ impl TableFormat {
     /// # Errors
     /// If it cannot be read, or its numbers are ambiguous.
     pub fn file(&self, path: &Path, numbers: &NumberColumns) -> Result<TableFile, SimulationError> {
-        let file = self.unseen(path)?;
-        let found = self.look(&file, numbers).map_err(|e| file.refused(&e))?;
-        if let Some(unclear) = found.unclear.iter().find(|open| is_about_decimals(open)) {
-            return Err(file.unclear(unclear));
+        let file = self.file_from_settings(path)?;
+        let found =
+            self.detect_number_formats(&file, numbers).map_err(|e| file.explain_error(&e))?;
+        if let Some(unclear) = found.ambiguous.iter().find(|open| is_about_decimals(open)) {
+            return Err(file.ambiguity_error(unclear));
         }
         if found.written.is_empty() && *self == Self::default() {
             return Ok(TableFile::plain(path));
         }
-        self.seen(file, &found)
+        self.apply_findings(file, &found)
     }
 
     /// Applies detected settings to a file.
     ///
     /// # Errors
     /// If a column has a name that no mapping can have.
-    pub fn seen(&self, file: TableFile, found: &Findings) -> Result<TableFile, SimulationError> {
-        let mapping = self.mapping(&found.to_toml()).map_err(|e| file.refused(&e.into()))?;
-        Ok(file.mapped_by(mapping))
+    pub fn apply_findings(
+        &self,
+        file: TableFile,
+        found: &Findings,
+    ) -> Result<TableFile, SimulationError> {
+        let mapping = self.mapping(&found.to_toml()).map_err(|e| file.explain_error(&e.into()))?;
+        Ok(file.with_mapping(mapping))
     }
 
     /// Detects the formats of a file's numeric columns.
-    fn look(&self, file: &TableFile, numbers: &NumberColumns) -> Result<Findings, DataError> {
+    fn detect_number_formats(
+        &self,
+        file: &TableFile,
+        numbers: &NumberColumns,
+    ) -> Result<Findings, DataError> {
         let mut table = file.open()?;
         let names = table.names().unwrap_or_default();
         let own: Vec<String> = names.into_iter().filter(|name| numbers.has(name)).collect();
         if own.is_empty() {
             return Ok(Findings::default());
         }
-        let looked_at = telling(table.as_ref(), &own);
+        let looked_at = columns_to_survey(table.as_ref(), &own);
         let found = survey_columns(table.as_mut(), looked_at, &file.mapping.missing())?;
-        Ok(self.settle(found, &own))
+        Ok(self.resolve_findings(found, &own))
     }
 
     /// Restricts the findings to the given columns, and resolves their ambiguities from the settings.
-    pub fn settle(&self, found: Findings, own: &[String]) -> Findings {
-        let Findings { written, mut unclear, decimals, .. } = found;
+    pub fn resolve_findings(&self, found: Findings, own: &[String]) -> Findings {
+        let Findings { written, ambiguous: mut unclear, decimals, .. } = found;
         let keys: HashMap<String, &String> =
             own.iter().map(|name| (column_key(name), name)).collect();
         let written = written.into_iter();
@@ -242,17 +253,17 @@ impl TableFormat {
             open.for_each(|name| written.entry(name.clone()).or_default().decimal = Some(mark));
             unclear.retain(|open| open.setting != Setting::Decimal);
         }
-        Findings { written, unclear, ..Findings::default() }
+        Findings { written, ambiguous: unclear, ..Findings::default() }
     }
 
     /// Returns the error in the first file that the job cannot use, with that file's own line numbers.
-    pub fn mistake(
+    pub fn find_error(
         &self,
         paths: &[PathBuf],
         spec: &DataSpec,
         assets: &Assets,
     ) -> Option<SimulationError> {
-        let numbers = NumberColumns::of(spec);
+        let numbers = NumberColumns::from_spec(spec);
         let check = |path: &PathBuf| self.file(path, &numbers)?.check(spec, assets);
         paths.iter().find_map(|path| check(path).err())
     }
@@ -260,7 +271,7 @@ impl TableFormat {
 
 /// Returns the columns from which the number format of `own` is inferred. These are all columns of the file unless it
 /// is comma-separated, where `"1,5"` may be two codes.
-pub(crate) fn telling(table: &dyn Table, own: &[String]) -> Vec<String> {
+pub(crate) fn columns_to_survey(table: &dyn Table, own: &[String]) -> Vec<String> {
     let separator = table.notes().form.and_then(|form| form.delimiter);
     let (mut names, mut others) = (own.to_vec(), Vec::new());
     if !own.is_empty() && separator.is_some_and(|separator| separator != b',') {

@@ -22,14 +22,14 @@ fn encoding_advice() -> String {
 }
 
 /// Advice for the unsupported MS-DOS encoding.
-const OF_DOS: &str = "text that is not UTF-8 and looks like an MS-DOS encoding, which is not supported: save the table as UTF-8";
+const DOS_ADVICE: &str = "text that is not UTF-8 and looks like an MS-DOS encoding, which is not supported: save the table as UTF-8";
 
 /// Advice for backslash-escaped quotes, as Spark and MySQL write them.
-const ESCAPED: &str = "; within texts, quotation marks have a backslash before them, and CSV has them twice: let the program \
+const BACKSLASH_ADVICE: &str = "; within texts, quotation marks have a backslash before them, and CSV has them twice: let the program \
                        write \"\" (Spark: .option(\"escape\", \"\\\"\")), or save the table as Parquet";
 
 /// Advice for fixed-width columns.
-const ALIGNED: &str = "; columns that are aligned with several blanks are fixed-width text: name its layout with --layout";
+const FIXED_WIDTH_ADVICE: &str = "; columns that are aligned with several blanks are fixed-width text: name its layout with --layout";
 
 /// Advice for agencies, and what replaces it here.
 const ADVICE: [(&str, &str); 4] = [
@@ -64,14 +64,15 @@ pub fn with_options(error: SimulationError) -> SimulationError {
 }
 
 /// Maximum number of column names listed in a missing-column error.
-const NAMES: usize = 12;
+const MAX_LISTED_COLUMNS: usize = 12;
 
 impl TableFile {
     /// Returns an error that names the file, quotes the cell and recommends a setting.
-    pub fn refused(&self, error: &DataError) -> SimulationError {
+    pub fn explain_error(&self, error: &DataError) -> SimulationError {
         let mut text = match error {
-            DataError::Unreadable { line, .. } if error.is_foreign_text() => {
-                let what = if self.is_of_dos() { OF_DOS.to_owned() } else { encoding_advice() };
+            DataError::Unreadable { line, .. } if error.is_not_utf8() => {
+                let what =
+                    if self.is_dos_encoded() { DOS_ADVICE.to_owned() } else { encoding_advice() };
                 format!("line {line}: {what}")
             }
             DataError::Mapping(MappingError { rule, problem }) => {
@@ -79,8 +80,8 @@ impl TableFile {
             }
             _ => error.to_string(),
         };
-        for (theirs, here) in ADVICE {
-            text = text.replace(theirs, here);
+        for (agency_advice, replacement) in ADVICE {
+            text = text.replace(agency_advice, replacement);
         }
         text += &self.cause(error).unwrap_or_default();
         let name = self.path.display().to_string();
@@ -88,7 +89,7 @@ impl TableFile {
     }
 
     /// Returns an error for a column with an ambiguous format, which recommends a setting.
-    pub(crate) fn unclear(&self, open: &Ambiguity) -> SimulationError {
+    pub(crate) fn ambiguity_error(&self, open: &Ambiguity) -> SimulationError {
         let Ambiguity { column, problem, .. } = open;
         let place = if open.asks_for_setting { format!(" {IN_SCENARIO}") } else { String::new() };
         let path = self.path.display();
@@ -100,12 +101,12 @@ impl TableFile {
             DataError::Ragged { line, .. } | DataError::Unreadable { line, .. }
                 if self.reading.format == Format::Csv && self.has_backslashes(*line) =>
             {
-                Some(ESCAPED.to_owned())
+                Some(BACKSLASH_ADVICE.to_owned())
             }
             DataError::Ragged { .. } if self.reading.csv.delimiter == Some(b' ') => {
-                Some(ALIGNED.to_owned())
+                Some(FIXED_WIDTH_ADVICE.to_owned())
             }
-            DataError::MissingColumn { nearest, .. } => self.of_header(nearest.is_none()),
+            DataError::MissingColumn { nearest, .. } => self.header_hint(nearest.is_none()),
             DataError::Ragged { expected, found, .. } if *found == expected + 1 => {
                 Some("; if R wrote it, leave out the names of rows: row.names = FALSE".to_owned())
             }
@@ -115,7 +116,7 @@ impl TableFile {
             }
             DataError::Number { line, column }
             | DataError::Label { line, column, .. }
-            | DataError::Duration { line, column } => self.of_cell(*line, column),
+            | DataError::Duration { line, column } => self.cell_hint(*line, column),
             _ => None,
         }
     }
@@ -129,13 +130,13 @@ impl TableFile {
     }
 
     /// Returns whether the file appears to use an MS-DOS code page.
-    fn is_of_dos(&self) -> bool {
+    fn is_dos_encoded(&self) -> bool {
         let found = self.open().and_then(|mut table| survey(table.as_mut(), &[]));
-        found.is_ok_and(|found| found.of_dos)
+        found.is_ok_and(|found| found.is_dos_text)
     }
 
     /// Explains why an apparently present column was not found, or lists the available columns.
-    fn of_header(&self, none_is_near: bool) -> Option<String> {
+    fn header_hint(&self, none_is_near: bool) -> Option<String> {
         let names = self.open().ok()?.names()?;
         if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
             return Some(format!("; it holds {}", encoding_advice()));
@@ -145,7 +146,7 @@ impl TableFile {
         {
             let one = format!("; all of it is one column, {name:?}");
             return Some(match self.reading.csv.delimiter {
-                None if name.trim().contains("  ") => format!("{one}{ALIGNED}"),
+                None if name.trim().contains("  ") => format!("{one}{FIXED_WIDTH_ADVICE}"),
                 Some(named) => format!("{one}, without {:?} between cells", char::from(named)),
                 None => format!(
                     "{one}. If something other than a comma, semicolon, tab or bar separates the cells, name it \
@@ -153,34 +154,36 @@ impl TableFile {
                 ),
             });
         }
-        let told = names.iter().filter(|name| !name.is_empty()).take(NAMES);
-        let told = told.map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
-        let more = if names.len() > NAMES { " and others" } else { "" };
-        none_is_near.then(|| format!("; there are {told}{more}"))
+        let listed = names.iter().filter(|name| !name.is_empty()).take(MAX_LISTED_COLUMNS);
+        let listed = listed.map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
+        let more = if names.len() > MAX_LISTED_COLUMNS { " and others" } else { "" };
+        none_is_near.then(|| format!("; there are {listed}{more}"))
     }
 
     /// Quotes the rejected cell and describes its column's format.
-    fn of_cell(&self, line: u64, column: &str) -> Option<String> {
+    fn cell_hint(&self, line: u64, column: &str) -> Option<String> {
         let cell = self.cell(line, column)?;
-        let mut said = format!("; it is {cell:?}");
+        let mut hint = format!("; it is {cell:?}");
         let found = survey(self.open().ok()?.as_mut(), &self.mapping.missing()).ok()?;
         let is_own = |name: &String| column_key(name) == column_key(column);
         let written = found.written.iter().find(|(name, _)| is_own(name));
-        if let Some((_, written)) = written.filter(|_| !self.mapping.written().keys().any(is_own)) {
+        if let Some((_, written)) =
+            written.filter(|_| !self.mapping.column_formats().keys().any(is_own))
+        {
             let how = match (written.decimal, &written.date) {
                 (Some(mark), _) => format!("has {mark:?} before decimals"),
                 (_, Some(pattern)) => format!("holds dates like {pattern}"),
                 _ => "uses t and f for true and false".to_owned(),
             };
-            said += &format!(" (the whole column {how}: save the table with plain numbers)");
+            hint += &format!(" (the whole column {how}: save the table with plain numbers)");
         } else if cell.contains(',')
             && cell.bytes().all(|b| b.is_ascii_digit() || b",.-".contains(&b))
         {
-            said += &format!(
+            hint += &format!(
                 ". If the table uses decimal commas, set this {IN_SCENARIO}: decimal = \",\""
             );
         }
-        Some(said)
+        Some(hint)
     }
 
     /// The text of one cell.

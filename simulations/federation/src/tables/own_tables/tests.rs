@@ -30,12 +30,12 @@ fn saved(separator: &str, decimal: &str, thousands: &str) -> String {
 }
 
 /// In windows-1252.
-fn western(text: &str) -> Vec<u8> {
+fn to_windows_1252(text: &str) -> Vec<u8> {
     text.chars().map(|letter| u8::try_from(u32::from(letter)).unwrap()).collect()
 }
 
 /// In UTF-16, with a byte order mark.
-fn wide(text: &str) -> Vec<u8> {
+fn to_utf16(text: &str) -> Vec<u8> {
     [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
 }
 
@@ -76,8 +76,8 @@ fn read(ending: &str, content: &[u8], settings: &str) -> Result<String, String> 
     let own = folder(&dir.path().join("own"), ending, content, settings);
     let data = own.data(&job, DataDir::new(dir.path().join("data")), false);
     let data = data.map_err(|e| e.to_string())?;
-    assert_eq!(data == own.as_it_is(), own.are_plain(&job));
-    let mistake = own.mistake(&job.agencies, &job.data, &Assets::none());
+    assert_eq!(data == own.original_dir(), own.are_plain(&job));
+    let mistake = own.find_error(&job.agencies, &job.data, &Assets::none());
     match data.load(&job.agencies, &job.data) {
         Ok(_) => assert!(mistake.is_none()),
         Err(error) => return Err(mistake.unwrap_or(error).to_string()),
@@ -91,16 +91,16 @@ fn tables_of_many_programs_are_one_table() {
     for (name, content, settings) in [
         ("LibreOffice", saved(",", ",", ".").into_bytes(), "decimal = \",\""),
         ("R's write.csv2", saved(";", ",", "").into_bytes(), ""),
-        ("Excel's Unicode text", wide(&saved("\t", ",", "")), ""),
-        ("Excel's CSV", western(&saved(";", ",", "")), encoding),
-        ("Excel's CSV in English", western(&saved(",", ".", ",")), encoding),
+        ("Excel's Unicode text", to_utf16(&saved("\t", ",", "")), ""),
+        ("Excel's CSV", to_windows_1252(&saved(";", ",", "")), encoding),
+        ("Excel's CSV in English", to_windows_1252(&saved(",", ".", ",")), encoding),
         ("blanks between cells", saved(" ", ".", "").into_bytes(), "delimiter = \" \""),
     ] {
         assert_eq!(read("csv", &content, settings).as_deref(), Ok(PLAIN), "{name}");
     }
     // These files are read without conversion.
     assert_eq!(read("csv", PLAIN.as_bytes(), "").as_deref(), Ok(PLAIN));
-    assert_eq!(read("csv", &wide(&saved("\t", ".", "")), "").as_deref(), Ok(""));
+    assert_eq!(read("csv", &to_utf16(&saved("\t", ".", "")), "").as_deref(), Ok(""));
 }
 
 /// A CSV text without quotes as a Parquet file of text columns. Empty cells become nulls.
@@ -202,8 +202,8 @@ fn refusals_name_what_a_scenario_can_say() {
     let (header, rows) = PLAIN.split_once('\n').unwrap();
     let encoding = "under [tables]: encoding = \"windows-1252\"";
     for (content, expected) in [
-        (western(PLAIN), encoding),
-        ([header.as_bytes(), b"\n", &western(rows)].concat(), encoding),
+        (to_windows_1252(PLAIN), encoding),
+        ([header.as_bytes(), b"\n", &to_windows_1252(rows)].concat(), encoding),
         (saved(" ", ".", "").into_bytes(), "under [tables]: delimiter = \" \""),
         (PLAIN.replace("\n7,", "\n\"7,1\",").into_bytes(), "under [tables]: decimal = \",\""),
         (PLAIN.replace("\n7,", "\n2,7,").into_bytes(), "row.names = FALSE"),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use tributary_job::JobSpec;
 
-use super::TEST_SHARE;
+use super::DEFAULT_TEST_SHARE;
 use super::writing::TableWriter;
 use crate::draws::{stream, uniform};
 use crate::error::SimulationError;
@@ -29,9 +29,10 @@ pub(crate) fn hold_out(
     let mut scratch = Vec::new();
     for (agency, table) in tables.iter().enumerate() {
         let mut reader = TextTable::open_columns(table, &columns)?;
-        let person = job.data.person_column.as_ref().map(|name| reader.place(name)).transpose()?;
+        let person =
+            job.data.person_column.as_ref().map(|name| reader.column_index(name)).transpose()?;
         while let Some(row) = reader.next()? {
-            let drawn = uniform(&mut rng) < TEST_SHARE;
+            let drawn = uniform(&mut rng) < DEFAULT_TEST_SHARE;
             let is_held_out = match person {
                 Some(column) => {
                     *persons.entry(row.cell(column).text(&mut scratch).to_owned()).or_insert(drawn)
@@ -41,6 +42,6 @@ pub(crate) fn hold_out(
             writer.add(if is_held_out { job.agencies.len() } else { agency }, row)?;
         }
     }
-    writer.write()?;
-    Ok(to.of_persons(job.data.person_column.clone()))
+    writer.flush()?;
+    Ok(to.with_person_column(job.data.person_column.clone()))
 }

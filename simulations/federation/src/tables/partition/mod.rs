@@ -3,7 +3,7 @@
 //! The output is the same folder of CSV files as for real tables. Rows are streamed, and memory grows by only one
 //! number per row. This module uses the job's label and agencies, and is independent of training.
 
-mod deal;
+mod assignment;
 mod hold_out;
 mod rows;
 mod writing;
@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use tributary_data::Assets;
 use tributary_job::JobSpec;
-use tributary_job::spec::{DataSpec, MAX_SIMULATED, SecureAggregationSpec};
+use tributary_job::spec::{DataSpec, MAX_SIMULATED_AGENCIES, SecureAggregationSpec};
 
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
 use crate::tables::own_tables::{NumberColumns, TableFile, TableFormat, is_table};
 use crate::tables::text_table::TextTable;
-use deal::{HELD_OUT, deal};
+use assignment::{HELD_OUT, assign_rows};
 pub(crate) use hold_out::hold_out;
 use rows::Rows;
 pub use rows::agency_name;
@@ -27,7 +27,7 @@ use writing::TableWriter;
 pub(crate) use writing::write_plain;
 
 /// Default fraction of the records that is held out.
-const TEST_SHARE: f64 = 0.2;
+const DEFAULT_TEST_SHARE: f64 = 0.2;
 
 /// A table and the rule for assigning its rows.
 #[derive(Debug, Clone, PartialEq)]
@@ -117,8 +117,8 @@ impl PartitionSection {
     /// If the number is out of range.
     pub fn name_agencies(&self, job: &mut JobSpec) -> Result<(), String> {
         let Some(count) = self.agencies else { return Ok(()) };
-        if !(3..=MAX_SIMULATED).contains(&count) {
-            return Err(format!("partition.agencies: between 3 and {MAX_SIMULATED}"));
+        if !(3..=MAX_SIMULATED_AGENCIES).contains(&count) {
+            return Err(format!("partition.agencies: between 3 and {MAX_SIMULATED_AGENCIES}"));
         }
         let usual = SecureAggregationSpec::for_agencies(job.agencies.len());
         if job.secure_aggregation == usual {
@@ -148,11 +148,9 @@ impl PartitionSection {
         let table = folder.join(&self.table);
         let test = match (self.test, self.test_share) {
             (Some(test), None) => TestRecords::Table(folder.join(test)),
-            (None, share) => TestRecords::Share(share.unwrap_or(TEST_SHARE)),
+            (None, share) => TestRecords::Share(share.unwrap_or(DEFAULT_TEST_SHARE)),
             (Some(_), Some(_)) => {
-                return Err(
-                    "partition: set either test or test_share, not both".into()
-                );
+                return Err("partition: set either test or test_share, not both".into());
             }
         };
         if let TestRecords::Share(share) = test
@@ -193,7 +191,10 @@ impl PartitionSection {
             RuleName::Dirichlet => PartitionRule::Dirichlet { alpha: alpha()? },
             RuleName::Quantity => PartitionRule::Quantity { alpha: alpha()? },
             RuleName::Column => PartitionRule::Column {
-                column: self.column.clone().ok_or("partition.column: specify the column to split by")?,
+                column: self
+                    .column
+                    .clone()
+                    .ok_or("partition.column: specify the column to split by")?,
             },
         };
         if self.alpha.is_some() && matches!(self.by, RuleName::Iid | RuleName::Column) {
@@ -217,20 +218,21 @@ impl Partition {
         &self,
         job: &JobSpec,
         root: DataDir,
-        tell: &mut dyn FnMut(String),
+        on_note: &mut dyn FnMut(String),
     ) -> Result<DataDir, SimulationError> {
         let agencies = &job.agencies;
         let held_out = if let TestRecords::Share(share) = self.test { share } else { 0.0 };
-        let numbers = NumberColumns::of(&job.data);
+        let numbers = NumberColumns::from_spec(&job.data);
         let table = self.format.file(&self.table, &numbers)?;
         let rows = self.rows(job, &table)?;
-        let to = deal(&rows, &self.by, agencies, held_out, self.seed).map_err(|problem| {
-            SimulationError::Data(format!("partition of {}: {problem}", self.table.display()))
-        })?;
+        let to =
+            assign_rows(&rows, &self.by, agencies, held_out, self.seed).map_err(|problem| {
+                SimulationError::Data(format!("partition of {}: {problem}", self.table.display()))
+            })?;
         if let PartitionRule::Column { column } = &self.by
-            && let Some(who) = rows.elsewhere(&to, agencies)
+            && let Some(assignments) = rows.describe_mismatches(&to, agencies)
         {
-            tell(format!("values of {column:?} that are not the agency's name: {who}"));
+            on_note(format!("values of {column:?} that are not the agency's name: {assignments}"));
         }
         let mut reader = TextTable::open(&table)?;
         let paths = agencies.iter().map(|agency| root.train(agency));
@@ -250,13 +252,13 @@ impl Partition {
                 agency => trains.add(agency as usize, row)?,
             }
         }
-        trains.write()?;
-        tests.write()?;
-        Ok(root.of_persons(self.keep_together.clone()))
+        trains.flush()?;
+        tests.flush()?;
+        Ok(root.with_person_column(self.keep_together.clone()))
     }
 
     /// Describes the partition for users.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let rule = match &self.by {
             PartitionRule::Iid => "at random".to_owned(),
             PartitionRule::Dirichlet { alpha } => {
@@ -273,8 +275,8 @@ impl Partition {
 
     /// Returns the error in the source table, for when a partition cannot be used. It refers to the file and line that
     /// the user can correct.
-    pub fn mistake(&self, spec: &DataSpec, assets: &Assets) -> Option<SimulationError> {
-        self.format.mistake(&self.tables(), spec, assets)
+    pub fn find_error(&self, spec: &DataSpec, assets: &Assets) -> Option<SimulationError> {
+        self.format.find_error(&self.tables(), spec, assets)
     }
 
     /// The tables that it reads.
@@ -302,9 +304,9 @@ impl Partition {
                 None => rows.add(b""),
             }
             if person.is_some() {
-                let is_somebody = row.identifies(at);
+                let has_person = row.is_valid_identifier(at);
                 let text = row.cell(at).text(&mut scratch);
-                rows.of_person(is_somebody.then_some(text));
+                rows.set_person(has_person.then_some(text));
             }
         }
         Ok(rows)

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use tributary_data::source::column_key;
 use tributary_job::draft;
 
-use crate::error::some_of;
+use crate::error::join_truncated;
 
 /// The rows of a table.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Rows {
     }
 
     /// Sets the person of the last row. A row without a person forms its own unit.
-    pub(super) fn of_person(&mut self, person: Option<&[u8]>) {
+    pub(super) fn set_person(&mut self, person: Option<&[u8]>) {
         let row = self.kinds.len().saturating_sub(1) as u32;
         let known = person.and_then(|person| self.people.get(person).copied());
         match known.and_then(|at| self.persons.get_mut(at)) {
@@ -68,7 +68,7 @@ impl Rows {
     }
 
     /// Returns, for each key, the agency of the same name, if any.
-    pub(super) fn namesakes(&self, agencies: &[String]) -> Vec<Option<usize>> {
+    pub(super) fn matching_agencies(&self, agencies: &[String]) -> Vec<Option<usize>> {
         let known: HashMap<&str, usize> = agencies.iter().map(String::as_str).zip(0..).collect();
         let mut found = vec![None; self.kinds()];
         for (text, kind) in &self.known {
@@ -79,8 +79,8 @@ impl Rows {
     }
 
     /// Describes the keys that were assigned to an agency of another name. `to` holds each row's agency.
-    pub(super) fn elsewhere(&self, to: &[u32], agencies: &[String]) -> Option<String> {
-        let namesakes = self.namesakes(agencies);
+    pub(super) fn describe_mismatches(&self, to: &[u32], agencies: &[String]) -> Option<String> {
+        let namesakes = self.matching_agencies(agencies);
         let mut others = vec![BTreeSet::new(); agencies.len()];
         for (kind, agency) in self.kinds.iter().zip(to) {
             // Held-out rows belong to no agency.
@@ -96,10 +96,10 @@ impl Rows {
         }
         let got = |(agency, kinds): (&String, &BTreeSet<u32>)| {
             let kinds = kinds.iter().map(|kind| texts[*kind as usize].as_str());
-            format!("{agency} has {}", some_of(kinds, ", "))
+            format!("{agency} has {}", join_truncated(kinds, ", "))
         };
         let got = agencies.iter().zip(&others).filter(|(_, kinds)| !kinds.is_empty()).map(got);
-        let got = some_of(got, "; ");
+        let got = join_truncated(got, "; ");
         (!got.is_empty()).then_some(got)
     }
 
@@ -114,7 +114,7 @@ impl Rows {
     }
 
     /// The rows of a unit.
-    pub(super) fn of_unit<'a>(&'a self, unit: &'a u32) -> &'a [u32] {
+    pub(super) fn unit_rows<'a>(&'a self, unit: &'a u32) -> &'a [u32] {
         match self.persons.get(*unit as usize) {
             Some(own) => own.as_slice(),
             None => std::slice::from_ref(unit),
@@ -128,5 +128,5 @@ pub fn agency_name(text: &str) -> String {
     let umlauts = [('ä', "ae"), ('ö', "oe"), ('ü', "ue"), ('ß', "ss")];
     let name = umlauts.iter().fold(name, |name, (letter, letters)| name.replace(*letter, letters));
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if name.chars().all(is_plain) { name } else { draft::name_of(&name) }
+    if name.chars().all(is_plain) { name } else { draft::sanitise_name(&name) }
 }

@@ -20,24 +20,33 @@ fn job(agencies: usize) -> JobSpec {
 }
 
 /// Returns an IID partition of a table.
-fn of(table: PathBuf, test: TestRecords) -> Partition {
+fn iid_partition(table: PathBuf, test: TestRecords) -> Partition {
     let format = TableFormat::default();
     Partition { table, format, test, by: PartitionRule::Iid, keep_together: None, seed: 1 }
 }
 
 /// The rows of each agency and the held-out ones, each split into its cells.
-type Dealt = (Vec<Vec<Vec<String>>>, Vec<Vec<String>>);
+type Partitioned = (Vec<Vec<Vec<String>>>, Vec<Vec<String>>);
 
-fn dealt(rows: usize, agencies: usize, by: PartitionRule) -> Result<Dealt, String> {
-    dealt_with(rows, agencies, by, 7)
+fn partitioned(rows: usize, agencies: usize, by: PartitionRule) -> Result<Partitioned, String> {
+    partitioned_with(rows, agencies, by, 7)
 }
 
-fn dealt_with(rows: usize, agencies: usize, by: PartitionRule, seed: u64) -> Result<Dealt, String> {
-    let partition = of(PathBuf::new(), TestRecords::Share(0.2));
-    dealt_as(rows, agencies, Partition { by, seed, ..partition })
+fn partitioned_with(
+    rows: usize,
+    agencies: usize,
+    by: PartitionRule,
+    seed: u64,
+) -> Result<Partitioned, String> {
+    let partition = iid_partition(PathBuf::new(), TestRecords::Share(0.2));
+    partitioned_as(rows, agencies, Partition { by, seed, ..partition })
 }
 
-fn dealt_as(rows: usize, agencies: usize, partition: Partition) -> Result<Dealt, String> {
+fn partitioned_as(
+    rows: usize,
+    agencies: usize,
+    partition: Partition,
+) -> Result<Partitioned, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job(agencies));
     let path = dir.path().join("table.csv");
     std::fs::write(&path, table(rows)).unwrap();
@@ -45,7 +54,8 @@ fn dealt_as(rows: usize, agencies: usize, partition: Partition) -> Result<Dealt,
     let data = partition.write(&job, DataDir::new(dir.path().join("data")), &mut |_| ());
     let data = data.map_err(|e| e.to_string())?;
     data.check(&job.agencies).unwrap();
-    let knows = DataDir::new(dir.path().join("data")).of_persons(partition.keep_together.clone());
+    let knows =
+        DataDir::new(dir.path().join("data")).with_person_column(partition.keep_together.clone());
     assert_eq!(data, knows, "comparisons keep the same rows together");
     let read = |path: PathBuf| {
         let text = std::fs::read_to_string(path).unwrap();
@@ -56,7 +66,7 @@ fn dealt_as(rows: usize, agencies: usize, partition: Partition) -> Result<Dealt,
     Ok((job.agencies.iter().map(|a| read(data.train(a))).collect(), read(data.test())))
 }
 
-fn sizes((agencies, _): &Dealt) -> Vec<usize> {
+fn sizes((agencies, _): &Partitioned) -> Vec<usize> {
     agencies.iter().map(Vec::len).collect()
 }
 
@@ -68,15 +78,15 @@ fn every_record_goes_to_one_place_and_the_seed_says_to_which() {
         PartitionRule::Quantity { alpha: 0.3 },
         PartitionRule::Column { column: "writer".into() },
     ] {
-        let all = dealt(1000, 7, by.clone()).unwrap();
+        let all = partitioned(1000, 7, by.clone()).unwrap();
         let (agencies, test) = &all;
         assert_eq!(test.len(), 200, "{by:?}");
         let ids = agencies.iter().flatten().chain(test).map(|row| row[0].clone());
         assert_eq!(ids.clone().count(), 1000);
         assert_eq!(ids.collect::<BTreeSet<_>>().len(), 1000);
         assert!(agencies.iter().all(|rows| !rows.is_empty()));
-        assert_eq!(all, dealt(1000, 7, by.clone()).unwrap());
-        assert_ne!(all, dealt_with(1000, 7, by, 8).unwrap());
+        assert_eq!(all, partitioned(1000, 7, by.clone()).unwrap());
+        assert_ne!(all, partitioned_with(1000, 7, by, 8).unwrap());
     }
 }
 
@@ -89,7 +99,7 @@ fn a_seed_means_the_same_as_ever() {
         (PartitionRule::Quantity { alpha: 0.3 }, "00010.00200.00000.000000.0.00."),
         (PartitionRule::Column { column: "writer".into() }, "10210.20011.21022.011021.2.00."),
     ] {
-        let (agencies, test) = dealt(30, 3, by.clone()).unwrap();
+        let (agencies, test) = partitioned(30, 3, by.clone()).unwrap();
         let mut places = vec!["?"; 30];
         for (name, rows) in ["0", "1", "2", "."].into_iter().zip(agencies.iter().chain([&test])) {
             rows.iter().for_each(|row| places[row[0].parse::<usize>().unwrap()] = name);
@@ -102,9 +112,9 @@ fn a_seed_means_the_same_as_ever() {
 fn rows_of_one_person_are_on_one_side_and_at_one_agency() {
     let column = |column: &str| PartitionRule::Column { column: column.into() };
     let dealt = |agencies, by| {
-        let partition = of(PathBuf::new(), TestRecords::Share(0.2));
+        let partition = iid_partition(PathBuf::new(), TestRecords::Share(0.2));
         let keep_together = Some("writer".into());
-        dealt_as(500, agencies, Partition { by, keep_together, ..partition })
+        partitioned_as(500, agencies, Partition { by, keep_together, ..partition })
     };
     let writers = |rows: &Vec<Vec<String>>| -> BTreeSet<String> {
         rows.iter().map(|row| row[2].clone()).collect()
@@ -133,14 +143,14 @@ fn rows_that_are_nobodys_are_no_person() {
     let mut rows = Rows::default();
     for person in ["ada", "", "bob", "ada", ""] {
         rows.add(b"");
-        rows.of_person((!person.is_empty()).then_some(person.as_bytes()));
+        rows.set_person((!person.is_empty()).then_some(person.as_bytes()));
     }
-    assert_eq!((rows.units(), rows.of_unit(&0), rows.of_unit(&3)), (4, &[0, 3][..], &[4][..]));
+    assert_eq!((rows.units(), rows.unit_rows(&0), rows.unit_rows(&3)), (4, &[0, 3][..], &[4][..]));
 }
 
 #[test]
 fn one_seed_holds_out_the_same_records_whoever_gets_the_others() {
-    let test = |agencies, by| dealt(600, agencies, by).unwrap().1;
+    let test = |agencies, by| partitioned(600, agencies, by).unwrap().1;
     let first = test(3, PartitionRule::Iid);
     assert_eq!(first, test(50, PartitionRule::Quantity { alpha: 1.0 }));
     assert_eq!(first, test(5, PartitionRule::Dirichlet { alpha: 1.0 }));
@@ -150,7 +160,7 @@ fn one_seed_holds_out_the_same_records_whoever_gets_the_others() {
 #[test]
 fn a_small_alpha_gives_agencies_labels_of_their_own() {
     let commonest = |alpha| {
-        let all = dealt(4000, 20, PartitionRule::Dirichlet { alpha }).unwrap();
+        let all = partitioned(4000, 20, PartitionRule::Dirichlet { alpha }).unwrap();
         assert!(sizes(&all).iter().all(|size| *size == 160), "equal sizes: {:?}", sizes(&all));
         let share = |rows: &Vec<Vec<String>>| {
             let mut labels = BTreeMap::<&str, usize>::new();
@@ -167,7 +177,7 @@ fn a_small_alpha_gives_agencies_labels_of_their_own() {
 fn values_of_a_column_stay_together() {
     let by = || PartitionRule::Column { column: "writer".into() };
     for agencies in [4, 10] {
-        let (all, _) = dealt(500, agencies, by()).unwrap();
+        let (all, _) = partitioned(500, agencies, by()).unwrap();
         let writers = |rows: &Vec<Vec<String>>| {
             rows.iter().map(|row| row[2].clone()).collect::<BTreeSet<String>>()
         };
@@ -176,7 +186,7 @@ fn values_of_a_column_stay_together() {
         assert_eq!(each.iter().flatten().collect::<BTreeSet<_>>().len(), 10);
         assert!(each.iter().all(|own| own.len() >= 10 / agencies));
     }
-    let error = dealt(500, 11, by()).unwrap_err();
+    let error = partitioned(500, 11, by()).unwrap_err();
     assert!(error.contains("has 10 values for 11 agencies: use at most 10"), "{error}");
 }
 
@@ -189,7 +199,8 @@ fn an_agency_gets_the_value_that_is_its_name() {
     let by = PartitionRule::Column { column: "office".into() };
     let mut dealt = |agencies: &[&str]| {
         job.agencies = agencies.iter().map(|name| (*name).to_owned()).collect();
-        let partition = Partition { by: by.clone(), ..of(path.clone(), TestRecords::Share(0.1)) };
+        let partition =
+            Partition { by: by.clone(), ..iid_partition(path.clone(), TestRecords::Share(0.1)) };
         let mut told = Vec::new();
         let root = DataDir::new(dir.path().join("data"));
         let data = partition.write(&job, root, &mut |line| told.push(line));
@@ -217,7 +228,7 @@ fn an_agency_gets_the_value_that_is_its_name() {
 #[test]
 fn quantities_differ_and_nobody_has_nothing() {
     let spread = |alpha| {
-        let sizes = sizes(&dealt(2000, 40, PartitionRule::Quantity { alpha }).unwrap());
+        let sizes = sizes(&partitioned(2000, 40, PartitionRule::Quantity { alpha }).unwrap());
         assert_eq!(sizes.iter().sum::<usize>(), 1600);
         (sizes.iter().copied().min().unwrap(), sizes.iter().copied().max().unwrap())
     };
@@ -228,9 +239,9 @@ fn quantities_differ_and_nobody_has_nothing() {
 /// More agencies than there may be open files, and a record or so for each.
 #[test]
 fn thousands_of_agencies_are_no_trouble() {
-    let all = dealt(2600, 2000, PartitionRule::Dirichlet { alpha: 0.5 }).unwrap();
+    let all = partitioned(2600, 2000, PartitionRule::Dirichlet { alpha: 0.5 }).unwrap();
     assert!(sizes(&all).iter().all(|size| (1..=2).contains(size)));
-    let error = dealt(1000, 2000, PartitionRule::Iid).unwrap_err();
+    let error = partitioned(1000, 2000, PartitionRule::Iid).unwrap_err();
     assert!(
         error.contains("800 records to train on for 2000 agencies: use at most 800"),
         "{error}"
@@ -244,7 +255,7 @@ fn a_table_of_its_own_can_measure() {
     std::fs::write(&path, table(30)).unwrap();
     std::fs::write(&test, "y;id\n1;\"5,5\"\n").unwrap();
     let test = TestRecords::Table(test);
-    let partition = of(path, test);
+    let partition = iid_partition(path, test);
     let data =
         partition.write(&job(3), DataDir::new(dir.path().join("data")), &mut |_| ()).unwrap();
     assert_eq!(std::fs::read_to_string(data.test()).unwrap(), "y,id\n1,\"5,5\"\n");
@@ -259,12 +270,12 @@ fn a_spreadsheets_table_is_dealt_out_and_mistakes_have_its_own_lines() {
     let path = dir.path().join("table.csv");
     let rows: String = (0..30).map(|at| format!("{},5;{}\n", at % 3, at % 4)).collect();
     std::fs::write(&path, format!("x1;y\n{rows}")).unwrap();
-    let partition = of(path.clone(), TestRecords::Share(0.2));
+    let partition = iid_partition(path.clone(), TestRecords::Share(0.2));
     let data = partition.write(&job, DataDir::new(dir.path().join("data")), &mut |_| ()).unwrap();
     data.load(&job.agencies, &job.data).unwrap();
-    assert!(partition.mistake(&job.data, &Assets::none()).is_none());
+    assert!(partition.find_error(&job.data, &Assets::none()).is_none());
     std::fs::write(&path, format!("x1;y\n{rows}0,5;9\n")).unwrap();
-    let mistake = partition.mistake(&job.data, &Assets::none()).unwrap().to_string();
+    let mistake = partition.find_error(&job.data, &Assets::none()).unwrap().to_string();
     assert!(mistake.contains("table.csv: line 32: column \"y\""), "{mistake}");
 }
 
@@ -276,7 +287,7 @@ fn labels_are_dealt_out_as_the_job_reads_them() {
     std::fs::write(&path, "id,y\n".to_owned() + &(0..30).map(row).collect::<String>()).unwrap();
     job.data.label = LabelSpec::binary("y", "1", "0");
     let by = PartitionRule::Dirichlet { alpha: 1.0 };
-    let partition = Partition { by, ..of(path.clone(), TestRecords::Share(0.2)) };
+    let partition = Partition { by, ..iid_partition(path.clone(), TestRecords::Share(0.2)) };
     let rows = partition.rows(&job, &TableFile::plain(&path)).unwrap();
     assert_eq!(rows.kinds(), 2);
 }

@@ -13,14 +13,14 @@ use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::{TextTable, add_line, cells};
 
 /// Buffered bytes at which all tables are flushed.
-const MOST: usize = 64 << 20;
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
 
 /// Tables with the same columns.
 pub(super) struct TableWriter {
     paths: Vec<PathBuf>,
     /// The buffered rows of each table.
     rows: Vec<Vec<u8>>,
-    waiting: usize,
+    buffered_bytes: usize,
 }
 
 impl TableWriter {
@@ -33,7 +33,7 @@ impl TableWriter {
             write_file(path, &header)?;
         }
         let rows = vec![Vec::new(); paths.len()];
-        Ok(Self { paths, rows, waiting: 0 })
+        Ok(Self { paths, rows, buffered_bytes: 0 })
     }
 
     /// Adds a row to a table.
@@ -41,13 +41,13 @@ impl TableWriter {
         let Some(rows) = self.rows.get_mut(table) else { return Ok(()) };
         let before = rows.len();
         add_line(cells(row), rows);
-        self.waiting += rows.len() - before;
-        if self.waiting < MOST { Ok(()) } else { self.write() }
+        self.buffered_bytes += rows.len() - before;
+        if self.buffered_bytes < MAX_BUFFERED_BYTES { Ok(()) } else { self.flush() }
     }
 
     /// Appends the buffered rows to their files.
-    pub(super) fn write(&mut self) -> Result<(), SimulationError> {
-        self.waiting = 0;
+    pub(super) fn flush(&mut self) -> Result<(), SimulationError> {
+        self.buffered_bytes = 0;
         let waiting = self.paths.iter().zip(&mut self.rows).filter(|(_, rows)| !rows.is_empty());
         for (path, rows) in waiting {
             let file = OpenOptions::new().append(true).open(path);
@@ -65,5 +65,5 @@ pub(crate) fn write_plain(from: &TableFile, to: &Path) -> Result<(), SimulationE
     while let Some(row) = reader.next()? {
         writer.add(0, row)?;
     }
-    writer.write()
+    writer.flush()
 }

@@ -10,7 +10,7 @@ use tributary_federation::trainers;
 use tributary_job::JobSpec;
 use tributary_training::Trainer;
 
-use super::answers::{ask, offset, quality, shifted};
+use super::predictions::{apply_offsets, fit_offset, predict_rows, quality};
 use crate::cells::ProgressCallback;
 use crate::experiment::file::SweepCell;
 use crate::experiment::plan::TrainingMethod;
@@ -18,7 +18,7 @@ use crate::experiment::results::Run;
 use crate::experiment::runner::Runner;
 
 /// Minimum descriptions of each class that an agency needs to train alone.
-const LEAST_TO_TRAIN: usize = 5;
+const MIN_PER_CLASS: usize = 5;
 
 /// The tables and trainer that all cells share.
 pub struct Agencies<'a> {
@@ -52,35 +52,35 @@ impl<'a> Agencies<'a> {
         &self,
         SweepCell { cell, conditions, .. }: &SweepCell,
         run: &mut Run,
-        tell: ProgressCallback<'_>,
+        on_status: ProgressCallback<'_>,
     ) -> Result<(), SimulationError> {
         let mut trainer = self.trainer.lock().unwrap_or_else(PoisonError::into_inner);
         let (trainer, job) = (trainer.as_mut(), &cell.job);
         let silos: Vec<&Dataset> = self.tables.silos.iter().map(|(_, silo)| silo).collect();
-        let shared = match (cell.what, cell.passes) {
+        let shared = match (cell.method, cell.passes) {
             (TrainingMethod::Alone, _) => None,
             (_, Some(passes)) => Some(passes.train(trainer, job, &silos, |_, _, _| Ok(()))?),
             (_, None) => {
-                let (cell, told) = ((cell, conditions), (&mut *run, tell));
-                let trained = self.runner.federate(cell, &self.tables, told, |_, _| Ok(()))?;
+                let (cell, reporting) = ((cell, conditions), (&mut *run, on_status));
+                let trained = self.runner.federate(cell, &self.tables, reporting, |_, _| Ok(()))?;
                 Some(trained.replay.state.parameters)
             }
         };
-        let (mut answers, mut offsets, mut able) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut answers, mut offsets, mut can_train) = (Vec::new(), Vec::new(), Vec::new());
         for ((agency, silo), test) in self.tables.silos.iter().zip(&self.tests) {
             let labels = silo.labels(&all_rows(silo));
             let (yes, all) = (labels.iter().filter(|label| **label > 0.5).count(), labels.len());
-            let is_able = yes.min(all - yes) >= LEAST_TO_TRAIN;
-            able.push(is_able);
+            let is_able = yes.min(all - yes) >= MIN_PER_CLASS;
+            can_train.push(is_able);
             answers.push(match (&shared, cell.passes) {
                 (Some(model), _) => {
-                    offsets.push(offset(&ask(trainer, model, silo)?));
-                    ask(trainer, model, test)?
+                    offsets.push(fit_offset(&predict_rows(trainer, model, silo)?));
+                    predict_rows(trainer, model, test)?
                 }
                 (None, Some(passes)) if is_able && !test.is_empty() => {
-                    tell(&format!("alone: {agency}"));
+                    on_status(&format!("alone: {agency}"));
                     let model = passes.train(trainer, job, &[silo], |_, _, _| Ok(()))?;
-                    ask(trainer, &model, test)?
+                    predict_rows(trainer, &model, test)?
                 }
                 // Without a model, predict the agency's positive rate in training.
                 _ => {
@@ -88,10 +88,10 @@ impl<'a> Agencies<'a> {
                 }
             });
         }
-        let plain = quality(&answers, &able)?;
+        let plain = quality(&answers, &can_train)?;
         (run.quality, run.auc, run.accuracy) = (Some(plain), Some(plain.auc), Some(plain.accuracy));
         run.with_offsets =
-            shared.map(|_| quality(&shifted(&answers, &offsets), &able)).transpose()?;
+            shared.map(|_| quality(&apply_offsets(&answers, &offsets), &can_train)).transpose()?;
         Ok(())
     }
 }

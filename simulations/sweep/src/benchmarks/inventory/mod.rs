@@ -4,8 +4,8 @@
 //! It runs the sweep `scenarios/public/inventory.toml`: federated adapters on a sentence encoder, with pooled and
 //! single-agency baselines. The user supplies the encoder and its tokenizer.
 
-mod answers;
 mod measure;
+mod predictions;
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_job::JobSpec;
 use tributary_job::spec::{ModelSpec, TokenizerSpec};
 use tributary_model_files::provenance::sha256;
-use tributary_results::results_folder::{Contents, Written};
+use tributary_results::results_folder::{Contents, WrittenFiles};
 
 use crate::benchmarks::raw_files::prepare;
 use crate::cells::ProgressCallback;
@@ -59,7 +59,7 @@ pub struct Options {
 
 /// The table statistics that the preparation script prints.
 #[derive(Debug, Deserialize)]
-struct Prepared {
+struct TableStatistics {
     agencies: Vec<String>,
     /// Numbers of training and test rows.
     rows: (usize, usize),
@@ -74,15 +74,15 @@ struct Prepared {
 pub fn run(
     options: &Options,
     trainer: TrainerKind,
-    tell: ProgressCallback<'_>,
+    on_status: ProgressCallback<'_>,
 ) -> Result<String, SimulationError> {
-    let written = Written::results("inventory", &options.out, &[JSON, TABLE, PLOT])?;
-    tell("preparing the tables");
+    let written = WrittenFiles::open_for_results("inventory", &options.out, &[JSON, TABLE, PLOT])?;
+    on_status("preparing the tables");
     let script = include_str!("../../../../../benchmarks/data/inventory.py");
     let arguments = if options.validation { &["--validation"][..] } else { &[] };
-    let (data, said) = prepare((&options.data, FOLDER), &written, script, arguments)?;
-    let prepared: Prepared =
-        serde_json::from_slice(&said).map_err(|e| SimulationError::Data(e.to_string()))?;
+    let (data, output) = prepare((&options.data, FOLDER), &written, script, arguments)?;
+    let prepared: TableStatistics =
+        serde_json::from_slice(&output).map_err(|e| SimulationError::Data(e.to_string()))?;
     let job = job(&prepared, &options.encoder, &written)?;
     let text = job.to_toml().map_err(SimulationError::settings)?;
     let files = [include_str!("../../../../scenarios/public/inventory.toml"), &text];
@@ -94,10 +94,12 @@ pub fn run(
     let trains = job.agencies.iter().map(|agency| data.train(agency));
     let earlier =
         ("tributary/inventory/v1", " Federated", [data.test()].into_iter().chain(trains).collect());
-    let (runs, failure) = runner
-        .run_by_seed(&cells, earlier, tell, |one, run, tell| agencies.train(one, run, tell))?;
+    let (runs, failure) =
+        runner.run_by_seed(&cells, earlier, on_status, |one, run, on_status| {
+            agencies.train(one, run, on_status)
+        })?;
     let (rows, count) = (results::rows(&runs), job.agencies.len());
-    let Prepared { rows: (train, test), positive, .. } = prepared;
+    let TableStatistics { rows: (train, test), positive, .. } = prepared;
     let table = format!(
         "{}{count} agencies, {train} descriptions to train on ({} affect rights or safety), {test} held out ({}). \
          Always \"no\" is right for {:.1} % of these.\n",
@@ -106,7 +108,7 @@ pub fn run(
         positive.1,
         100.0 - 100.0 * positive.1 as f64 / test.max(1) as f64
     );
-    let mut cells = built_in::for_programs(&runs, &cells);
+    let mut cells = built_in::runs_to_json(&runs, &cells);
     // Null where each agency has its own model.
     cells.iter_mut().for_each(|cell| cell["with_offsets"] = cell["with_offsets"].clone());
     let document = json!({
@@ -118,7 +120,11 @@ pub fn run(
 }
 
 /// The job of these agencies, with the encoder's files where nodes look for them.
-fn job(prepared: &Prepared, encoder: &Path, out: &Written) -> Result<JobSpec, SimulationError> {
+fn job(
+    prepared: &TableStatistics,
+    encoder: &Path,
+    out: &WrittenFiles,
+) -> Result<JobSpec, SimulationError> {
     let job = JobSpec::from_toml(include_str!("../../../../scenarios/public/inventory-job.toml"));
     let mut job = job.map_err(SimulationError::settings)?;
     job.agencies.clone_from(&prepared.agencies);

@@ -8,7 +8,7 @@ use std::path::Path;
 use flate2::read::GzDecoder;
 use tributary_federation::error::{SimulationError, read_text};
 
-use super::tables::{Tables, refuse};
+use super::tables::{Tables, line_error};
 
 /// Agencies that the writers are shared out to.
 const AGENCIES: usize = 10;
@@ -19,21 +19,21 @@ const POOL: usize = 2;
 /// Inputs of an image.
 const INPUTS: usize = (SIDE / POOL) * (SIDE / POOL);
 /// Maximum decompressed size of a file, in bytes.
-const MOST_BYTES: u64 = 64 << 20;
+const MAX_UNPACKED_BYTES: u64 = 64 << 20;
 
 /// Reads the raw files of `dir`.
 ///
 /// # Errors
 /// A file that is missing, damaged, or does not fit the others.
 pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
-    let images = idx(&dir.join("t10k-images-idx3-ubyte.gz"), 3)?;
-    let labels = idx(&dir.join("t10k-labels-idx1-ubyte.gz"), 1)?;
+    let images = read_idx(&dir.join("t10k-images-idx3-ubyte.gz"), 3)?;
+    let labels = read_idx(&dir.join("t10k-labels-idx1-ubyte.gz"), 1)?;
     let path = dir.join("qmnist_labels_first10000.tsv");
     // Digit and writer: columns 0 and 2.
     let writer = |(number, line): (usize, &str)| {
         let cells: Vec<u32> = line.split_ascii_whitespace().map_while(|c| c.parse().ok()).collect();
         let found = cells.first().copied().zip(cells.get(2).copied());
-        found.ok_or_else(|| refuse(&path, number, "has no digit or no writer"))
+        found.ok_or_else(|| line_error(&path, number, "has no digit or no writer"))
     };
     let writers = read_text(&path)?;
     let writers = writers.lines().enumerate().map(writer).collect::<Result<Vec<_>, _>>()?;
@@ -43,11 +43,11 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     }
     let columns = (0..INPUTS).fold("writer,digit".to_owned(), |all, i| format!("{all},p{i}"));
     let mut tables = Tables::new((0..AGENCIES).map(|i| format!("w{i}")), &columns, validation);
-    let (silos, mut seen) = (share_out(&writers), BTreeMap::new());
+    let (silos, mut seen) = (assign_writers(&writers), BTreeMap::new());
     let rows = images.chunks_exact(SIDE * SIDE).zip(&labels).zip(&writers);
     for (number, ((image, label), (digit, writer))) in rows.enumerate() {
         if u32::from(*label) != *digit {
-            return Err(refuse(&path, number, "has another digit than the label file"));
+            return Err(line_error(&path, number, "has another digit than the label file"));
         }
         let digits: &mut u32 = seen.entry(*writer).or_default();
         *digits += 1;
@@ -63,7 +63,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
 }
 
 /// The agency of each writer, in the order of their numbers: neighbours stay together, sizes are about equal.
-fn share_out(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
+fn assign_writers(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
     let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
     writers.iter().for_each(|(_, writer)| *counts.entry(*writer).or_default() += 1);
     let mut before = 0;
@@ -76,10 +76,10 @@ fn share_out(writers: &[(u32, u32)]) -> BTreeMap<u32, usize> {
 }
 
 /// Reads the data of a gzipped IDX file of unsigned bytes with the given number of dimensions.
-fn idx(path: &Path, dimensions: u8) -> Result<Vec<u8>, SimulationError> {
+fn read_idx(path: &Path, dimensions: u8) -> Result<Vec<u8>, SimulationError> {
     let file = std::fs::File::open(path).map_err(SimulationError::io(path))?;
     let mut bytes = Vec::new();
-    let unpacked = GzDecoder::new(file).take(MOST_BYTES).read_to_end(&mut bytes);
+    let unpacked = GzDecoder::new(file).take(MAX_UNPACKED_BYTES).read_to_end(&mut bytes);
     unpacked.map_err(SimulationError::io(path))?;
     let header = 4 + 4 * usize::from(dimensions);
     let size = |s: &[u8]| s.iter().fold(0, |n, byte| n << 8 | u64::from(*byte));

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tributary_federation::error::{SimulationError, read_text};
 
-use super::tables::{Tables, refuse};
+use super::tables::{Tables, line_error};
 
 /// The hospitals, in the order of the roster.
 const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
@@ -24,7 +24,7 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
     let path = dir.join("flamby_split.csv");
     let mut tables = Tables::new(HOSPITALS, COLUMNS, validation);
     for (number, line) in read_text(&path)?.lines().enumerate().skip(1) {
-        let wrong = |what| refuse(&path, number, what);
+        let wrong = |what| line_error(&path, number, what);
         let fields: Vec<&str> = line.split(',').collect();
         let [center, at, set @ ("train" | "test")] = fields[..] else {
             return Err(wrong("needs a hospital, a line number, and train or test"));
@@ -35,7 +35,11 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
         let record = raw[silo].lines().nth(at);
         let record = record.ok_or_else(|| wrong("names a line beyond the end"))?;
         let row = row(record).ok_or_else(|| {
-            refuse(&files[silo], at, "needs 14 columns, and no gap in the first ten and the last")
+            line_error(
+                &files[silo],
+                at,
+                "needs 14 columns, and no gap in the first ten and the last",
+            )
         })?;
         tables.push(silo, silo as u32, set == "test", &row);
     }

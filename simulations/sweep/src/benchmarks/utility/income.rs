@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tributary_federation::error::{SimulationError, read_text};
 
-use super::tables::{Tables, refuse};
+use super::tables::{Tables, line_error};
 
 /// The states, in the order of the roster, as the job names them.
 const STATES: [&str; 8] = ["co", "ct", "hi", "ia", "ks", "mo", "nv", "ut"];
@@ -30,11 +30,11 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
         let path = dir.join(format!("{}.csv", state.to_uppercase()));
         let text = read_text(&path)?;
         if text.lines().next() != Some(RAW) {
-            return Err(refuse(&path, 0, "is not the header that was expected"));
+            return Err(line_error(&path, 0, "is not the header that was expected"));
         }
         for (number, line) in text.lines().enumerate().skip(1) {
             let problem = "needs ten whole numbers, and True or False";
-            let row = row(line).ok_or_else(|| refuse(&path, number, problem))?;
+            let row = row(line).ok_or_else(|| line_error(&path, number, problem))?;
             tables.push(silo, silo as u32, number.is_multiple_of(5), &row);
         }
     }

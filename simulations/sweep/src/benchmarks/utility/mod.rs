@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::benchmarks::raw_files::{absent, raw_files};
+use crate::benchmarks::raw_files::{missing_files_error, raw_files};
 use crate::cells::ProgressCallback;
 use crate::experiment::results::{self, Row, Run};
 use crate::experiment::runner::Runner;
@@ -24,7 +24,7 @@ pub use targets::Target;
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers::TrainerKind;
-use tributary_results::results_folder::Written;
+use tributary_results::results_folder::WrittenFiles;
 
 /// File name of the JSON results.
 pub const JSON: &str = "utility.json";
@@ -173,16 +173,17 @@ pub fn tables(
 pub fn run(
     options: &Options,
     trainer: TrainerKind,
-    tell: ProgressCallback<'_>,
+    on_status: ProgressCallback<'_>,
 ) -> Result<(String, Vec<Target>), SimulationError> {
     let wanted = || PROBLEMS.iter().filter(|p| [p.choice, Choice::All].contains(&options.problem));
-    let (written, mut ready) = (Written::results("utility", &options.out, &RESULTS)?, Vec::new());
+    let (written, mut ready) =
+        (WrittenFiles::open_for_results("utility", &options.out, &RESULTS)?, Vec::new());
     for Problem { choice, folder, texts, read } in wanted() {
         let Some(raw) = raw_files(&options.data, folder) else {
-            tell(&format!("{folder} is not there: left out"));
+            on_status(&format!("{folder} is not there: left out"));
             continue;
         };
-        tell(&format!("preparing {folder}"));
+        on_status(&format!("preparing {folder}"));
         let name = format!("{choice:?}").to_lowercase();
         let make = |root: &Path| tables(*choice, &raw, root, options.validation);
         let data = match read {
@@ -194,7 +195,11 @@ pub fn run(
     }
     if ready.is_empty() {
         let folders: Vec<&str> = wanted().map(|problem| problem.folder).collect();
-        return Err(absent(&options.data, &folders.join(" or "), "reference/accuracy.md"));
+        return Err(missing_files_error(
+            &options.data,
+            &folders.join(" or "),
+            "reference/accuracy.md",
+        ));
     }
     let (mut runs, mut failure) = (Vec::new(), None);
     for (sweep, cells) in &ready {
@@ -203,8 +208,8 @@ pub fn run(
             cells.iter().filter(|one| one.job.privacy.epsilon.is_none_or(is_wanted)).collect();
         let runner = Runner::new(sweep, &written, trainer)?;
         let (finished, failed) =
-            runner.run(&cells, options.jobs, (tell, &|_| ()), |one, run, tell| {
-                runner.train(one, run, tell)
+            runner.run(&cells, options.jobs, (on_status, &|_| ()), |one, run, on_status| {
+                runner.train(one, run, on_status)
             })?;
         runs.extend(finished);
         failure = failure.or(failed);

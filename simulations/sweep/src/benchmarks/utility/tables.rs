@@ -15,7 +15,7 @@ pub struct Tables {
     /// Each agency's name, with its training and evaluation rows.
     silos: Vec<(String, [String; 2])>,
     /// Rows so far that are not held out, by group.
-    kept: BTreeMap<u32, usize>,
+    training_counts: BTreeMap<u32, usize>,
 }
 
 impl Tables {
@@ -27,16 +27,16 @@ impl Tables {
     ) -> Self {
         let silos = agencies.into_iter().map(|agency| (agency.to_string(), Default::default()));
         let (header, kept) = (format!("{columns}\n"), BTreeMap::new());
-        Self { header, validation, silos: silos.collect(), kept }
+        Self { header, validation, silos: silos.collect(), training_counts: kept }
     }
 
     /// Adds a row to an agency. Validation rows are counted separately within each `group`.
     pub fn push(&mut self, silo: usize, group: u32, held_out: bool, row: &str) {
-        let kept = self.kept.entry(group).or_default();
-        let measures = if self.validation { *kept % 5 == 4 } else { held_out };
+        let kept = self.training_counts.entry(group).or_default();
+        let is_evaluation = if self.validation { *kept % 5 == 4 } else { held_out };
         *kept += usize::from(!held_out);
         if !(self.validation && held_out) {
-            self.silos[silo].1[usize::from(measures)] += &format!("{row}\n");
+            self.silos[silo].1[usize::from(is_evaluation)] += &format!("{row}\n");
         }
     }
 
@@ -63,6 +63,6 @@ impl Tables {
 }
 
 /// Returns the error for a malformed raw file. The message counts lines from 1.
-pub fn refuse(path: &Path, line: usize, what: &str) -> SimulationError {
+pub fn line_error(path: &Path, line: usize, what: &str) -> SimulationError {
     SimulationError::Data(format!("{}: line {} {what}", path.display(), line + 1))
 }

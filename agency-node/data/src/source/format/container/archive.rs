@@ -7,7 +7,7 @@ use std::path::Path;
 use zip::ZipArchive;
 use zip::result::ZipError;
 
-use super::{Container, damaged, io_error, limits};
+use super::{Container, decompression_error, io_error, limits};
 use crate::error::DataError;
 use crate::source::background::Background;
 use crate::source::part::choice_needed;
@@ -48,7 +48,7 @@ pub(in crate::source) fn members(archive: &Archive) -> Vec<(String, u64)> {
 
 /// Whether an archive is a workbook or holds files.
 pub(super) fn kind(path: &Path) -> Result<Container, DataError> {
-    let is_workbook = crate::source::Format::of(path) == crate::source::Format::Xlsx;
+    let is_workbook = crate::source::Format::from_path(path) == crate::source::Format::Xlsx;
     let members = members(&open(path, if is_workbook { "workbook" } else { "zip archive" })?);
     let has = |wanted: &str| members.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
     let other = match () {
@@ -79,14 +79,15 @@ pub(in crate::source) fn unpack(
             let problem = "uses a compression method other than deflate: unpack it";
             io::Error::other(format!("the {what} {problem}"))
         }
-        error => damaged(what, error.into()),
+        error => decompression_error(what, error.into()),
     })?;
-    let wrong_size = || damaged(what, io::Error::other("a member does not have its declared size"));
+    let wrong_size =
+        || decompression_error(what, io::Error::other("a member does not have its declared size"));
     let mut remaining = member.size();
     loop {
         let mut chunk = Vec::with_capacity(remaining.min(CHUNK_BYTES) as usize);
         let read = (&mut member).take(CHUNK_BYTES).read_to_end(&mut chunk);
-        let count = read.map_err(|error| damaged(what, error))? as u64;
+        let count = read.map_err(|error| decompression_error(what, error))? as u64;
         // The limits were checked against the declared size.
         remaining = remaining.checked_sub(count).ok_or_else(wrong_size)?;
         if count == 0 {

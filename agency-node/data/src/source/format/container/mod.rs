@@ -61,7 +61,7 @@ pub struct Unpacked {
 ///
 /// # Errors
 /// If the file cannot be read, is damaged, or is an archive in which no single member can be chosen.
-pub fn unpacked(path: &Path, part: &Part) -> Result<Unpacked, DataError> {
+pub fn open_unpacked(path: &Path, part: &Part) -> Result<Unpacked, DataError> {
     let file = || File::open(path).map_err(io_error(path));
     let (mut bytes, member): (Box<dyn Read>, _) = match Container::detect(path)? {
         Container::Plain | Container::Workbook => (Box::new(file()?), None),
@@ -87,7 +87,7 @@ fn first_bytes(source: &mut dyn Read) -> io::Result<Vec<u8>> {
 }
 
 /// A decompressor's error with its cause and remedy. Errors of the operating system stay as they are.
-fn damaged(what: &str, error: io::Error) -> io::Error {
+fn decompression_error(what: &str, error: io::Error) -> io::Error {
     if error.raw_os_error().is_some() {
         return error;
     }
@@ -102,22 +102,23 @@ fn damaged(what: &str, error: io::Error) -> io::Error {
 struct Gunzip {
     /// `Take` counts the compressed bytes down from `u64::MAX`.
     decoder: MultiGzDecoder<BufReader<io::Take<File>>>,
-    unpacked: u64,
+    unpacked_bytes: u64,
 }
 
 impl Gunzip {
     fn new(file: File) -> Self {
         let compressed = BufReader::with_capacity(1 << 15, file.take(u64::MAX));
-        Self { decoder: MultiGzDecoder::new(compressed), unpacked: 0 }
+        Self { decoder: MultiGzDecoder::new(compressed), unpacked_bytes: 0 }
     }
 }
 
 impl Read for Gunzip {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let count = self.decoder.read(out).map_err(|error| damaged("gzip file", error))?;
-        self.unpacked += count as u64;
+        let count =
+            self.decoder.read(out).map_err(|error| decompression_error("gzip file", error))?;
+        self.unpacked_bytes += count as u64;
         let packed = u64::MAX - self.decoder.get_ref().get_ref().limit();
-        limits::check_archive(packed, self.unpacked).map_err(io::Error::other)?;
+        limits::check_archive(packed, self.unpacked_bytes).map_err(io::Error::other)?;
         Ok(count)
     }
 }

@@ -7,7 +7,7 @@
 use std::io::Read;
 
 use super::record::Record;
-use super::records::{Records, Texts};
+use super::records::{MultilineMode, RecordReader};
 use super::title;
 use crate::error::DataError;
 
@@ -15,14 +15,14 @@ use crate::error::DataError;
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// Maximum number of lines that are searched for the header.
-pub(super) const MOST_ABOVE: usize = 20;
+pub(super) const MAX_TITLE_LINES: usize = 20;
 
 /// Maximum length in bytes of a column name in a header below a title.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_BYTES: usize = 64;
 
 /// The position of the header in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct HeaderPosition {
     /// Number of lines above the header.
     pub(super) above: usize,
     /// Number of lines that the header spans.
@@ -37,50 +37,51 @@ pub(super) struct Place {
 /// # Errors
 /// [`DataError::Empty`] if there is no header, or an I/O error.
 pub(super) fn read<R: Read>(
-    records: &mut Records<R>,
+    records: &mut RecordReader<R>,
     fixed: bool,
     above: Option<usize>,
     lines: Option<usize>,
-) -> Result<(Record, Place), DataError> {
-    let of_file = |source| DataError::Io { path: Default::default(), source };
+) -> Result<(Record, HeaderPosition), DataError> {
+    let io_error = |source| DataError::Io { path: Default::default(), source };
     let fixed = fixed.then_some(records.delimiter);
     let mut other_above = None;
     let (above, delimiter) = match above {
         None => {
-            records.load_lines(4 * MOST_ABOVE).map_err(of_file)?;
-            let lines: Vec<&[u8]> = records.lines_ahead().take(4 * MOST_ABOVE).collect();
+            records.load_lines(4 * MAX_TITLE_LINES).map_err(io_error)?;
+            let lines: Vec<&[u8]> = records.buffered_lines().take(4 * MAX_TITLE_LINES).collect();
             let found = detect(&lines, fixed);
             other_above = detect_without_a_row(&lines, found, fixed);
             found
         }
         Some(above) => {
-            let said = records.lines_ahead().next().and_then(said).filter(|_| above > 0);
-            let header = records.lines_ahead().skip(above).skip_while(|line| line.is_empty());
-            let header: Vec<&[u8]> = header.take(lines.unwrap_or(MOST_ABOVE)).collect();
-            (above, fixed.or(said).unwrap_or_else(|| separator_of_header(&header)))
+            let declared =
+                records.buffered_lines().next().and_then(declared_delimiter).filter(|_| above > 0);
+            let header = records.buffered_lines().skip(above).skip_while(|line| line.is_empty());
+            let header: Vec<&[u8]> = header.take(lines.unwrap_or(MAX_TITLE_LINES)).collect();
+            (above, fixed.or(declared).unwrap_or_else(|| separator_of_header(&header)))
         }
     };
     for _ in 0..above {
-        records.skip_line().map_err(of_file)?;
+        records.skip_line().map_err(io_error)?;
     }
     records.delimiter = delimiter;
-    records.texts = Texts::Any(lines.map_or(u64::MAX, |lines| lines as u64));
+    records.multiline = MultilineMode::Detect(lines.map_or(u64::MAX, |lines| lines as u64));
     let mut header = Record::default();
     loop {
         let first = records.line();
-        if records.next(&mut header).map_err(of_file)?.is_none() {
+        if records.next(&mut header).map_err(io_error)?.is_none() {
             return Err(DataError::Empty);
         }
         if !header.is_blank() {
             let lines = usize::try_from(records.line() - first).unwrap_or(usize::MAX).max(1);
-            return Ok((header, Place { above, lines, other_above }));
+            return Ok((header, HeaderPosition { above, lines, other_above }));
         }
     }
 }
 
 /// The number of lines above the header, and the separator, judged by the first lines.
 fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
-    let lines = lines.get(..2 * MOST_ABOVE).unwrap_or(lines);
+    let lines = lines.get(..2 * MAX_TITLE_LINES).unwrap_or(lines);
     let found = find(lines, fixed);
     title::header_below(lines, found, fixed).unwrap_or(found)
 }
@@ -90,7 +91,7 @@ fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) 
     // A row ends with the line on which all of its quotation marks are closed.
     let mut is_in_text = false;
     let ends = lines.iter().enumerate().skip(found.0).filter_map(|(at, line)| {
-        is_in_text ^= is_open(line);
+        is_in_text ^= has_open_quote(line);
         (!is_in_text && !line.is_empty()).then_some(at + 1)
     });
     let ends: Vec<usize> = ends.collect();
@@ -104,7 +105,7 @@ fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) 
 }
 
 /// Returns the delimiter that an Excel `sep=` line declares.
-pub(super) fn said(line: &[u8]) -> Option<u8> {
+pub(super) fn declared_delimiter(line: &[u8]) -> Option<u8> {
     if let [b's', b'e', b'p', b'=', separator] = line.trim_ascii() {
         Some(*separator)
     } else {
@@ -114,21 +115,21 @@ pub(super) fn said(line: &[u8]) -> Option<u8> {
 
 /// Returns the number of lines above the header, and the delimiter.
 fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
-    let (mut said, mut title): (_, Option<(usize, u8, bool)>) = (fixed, None);
+    let (mut declared, mut title): (_, Option<(usize, u8, bool)>) = (fixed, None);
     // `gap`: an empty line has occurred. `long`: the title has more than one line.
     let (mut gap, mut long) = (false, false);
-    for (above, line) in lines.iter().copied().enumerate().take(MOST_ABOVE) {
+    for (above, line) in lines.iter().copied().enumerate().take(MAX_TITLE_LINES) {
         let text = line.trim_ascii();
-        if let (0, Some(separator)) = (above, self::said(line)) {
-            said = fixed.or(Some(separator));
+        if let (0, Some(separator)) = (above, self::declared_delimiter(line)) {
+            declared = fixed.or(Some(separator));
             continue;
         }
         if text.starts_with(b"# ") || text.starts_with(b"```") {
             continue;
         }
         let of_header = || separator_of_header(lines.get(above..).unwrap_or_default());
-        let delimiter = said.unwrap_or_else(of_header);
-        let names = cells(line, delimiter);
+        let delimiter = declared.unwrap_or_else(of_header);
+        let names = split_cells(line, delimiter);
         let filled = names.iter().filter(|name| !name.is_empty()).count();
         if filled == 1 && matches!(text.first(), Some(b'#' | b'%')) {
             continue;
@@ -140,13 +141,17 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
             // empty line.
             None => title = Some((above, delimiter, names.len() > 1)),
             // A quoted cell that continues on the next line is not part of a title.
-            Some((first, delimiter, padded)) if is_open(line) && (long || !(padded || gap)) => {
+            Some((first, delimiter, padded))
+                if has_open_quote(line) && (long || !(padded || gap)) =>
+            {
                 return (first, delimiter);
             }
             Some((.., padded)) if filled > 1 && (padded || gap) && are_names(&names) => {
                 let below = lines.iter().skip(above + 1).find(|line| !line.trim_ascii().is_empty());
                 // Consecutive lines may also be a column of texts, in which case no row matches these names.
-                if !long || below.is_some_and(|row| cells(row, delimiter).len() == names.len()) {
+                if !long
+                    || below.is_some_and(|row| split_cells(row, delimiter).len() == names.len())
+                {
                     return (above, delimiter);
                 }
             }
@@ -156,7 +161,7 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
             Some((.., padded)) => long |= !(padded || gap),
         }
     }
-    title.map_or((0, said.unwrap_or(b',')), |(above, delimiter, _)| (above, delimiter))
+    title.map_or((0, declared.unwrap_or(b',')), |(above, delimiter, _)| (above, delimiter))
 }
 
 /// Returns the delimiter of a header that starts at the first line. If its first name spans several lines, the
@@ -164,9 +169,9 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
 pub(super) fn separator_of_header(lines: &[&[u8]]) -> u8 {
     let first = lines.first().copied().unwrap_or_default();
     let alone = separator(first);
-    let closed = lines.iter().skip(1).position(|line| is_open(line));
+    let closed = lines.iter().skip(1).position(|line| has_open_quote(line));
     match closed.and_then(|at| lines.get(..at + 2)) {
-        Some(all) if is_open(first) && cells(first, alone).len() == 1 => {
+        Some(all) if has_open_quote(first) && split_cells(first, alone).len() == 1 => {
             separator(&all.join(&b'\n'))
         }
         _ => alone,
@@ -175,13 +180,13 @@ pub(super) fn separator_of_header(lines: &[&[u8]]) -> u8 {
 
 /// Returns the delimiter that splits a line into the most cells.
 fn separator(line: &[u8]) -> u8 {
-    let count = |delimiter: &u8| cells(line, *delimiter).len();
+    let count = |delimiter: &u8| split_cells(line, *delimiter).len();
     // `max_by_key` returns the last maximum, so reverse to prefer the most likely delimiter.
     DELIMITERS.into_iter().rev().max_by_key(count).unwrap_or(b',')
 }
 
 /// Splits a line into trimmed cells, ignoring delimiters inside quotation marks.
-pub(super) fn cells(line: &[u8], delimiter: u8) -> Vec<&[u8]> {
+pub(super) fn split_cells(line: &[u8], delimiter: u8) -> Vec<&[u8]> {
     let mut quoted = false;
     let split = line.split(|byte| {
         quoted ^= *byte == b'"';
@@ -191,7 +196,7 @@ pub(super) fn cells(line: &[u8], delimiter: u8) -> Vec<&[u8]> {
 }
 
 /// Whether a quotation mark opens a text that the line does not close.
-pub(super) fn is_open(line: &[u8]) -> bool {
+pub(super) fn has_open_quote(line: &[u8]) -> bool {
     line.iter().filter(|byte| **byte == b'"').count() % 2 == 1
 }
 
@@ -201,7 +206,7 @@ pub(super) fn are_names(cells: &[&[u8]]) -> bool {
     let all = names.len();
     names.sort_unstable();
     names.dedup();
-    let is_name = |name: &&&[u8]| name.len() <= LONGEST_NAME && !name[0].is_ascii_digit();
+    let is_name = |name: &&&[u8]| name.len() <= MAX_NAME_BYTES && !name[0].is_ascii_digit();
     names.len() == all && names.iter().all(is_name)
 }
 
@@ -210,10 +215,11 @@ mod tests {
     use super::*;
 
     fn header(text: &str) -> (u64, u8, Vec<String>) {
-        let mut records = Records::new(text.as_bytes(), b',').unwrap();
-        let (header, Place { above, lines, .. }) = read(&mut records, false, None, None).unwrap();
+        let mut records = RecordReader::new(text.as_bytes(), b',').unwrap();
+        let (header, HeaderPosition { above, lines, .. }) =
+            read(&mut records, false, None, None).unwrap();
         // The stored format gives the same result without detection.
-        let mut again = Records::new(text.as_bytes(), b',').unwrap();
+        let mut again = RecordReader::new(text.as_bytes(), b',').unwrap();
         let (known, _) = read(&mut again, false, Some(above), Some(lines)).unwrap();
         assert!(known.iter().eq(header.iter()) && again.delimiter == records.delimiter, "{text:?}");
         let names = header.iter().map(|name| String::from_utf8_lossy(name).into_owned());
@@ -264,7 +270,7 @@ mod tests {
         }
         assert_eq!(names("#id,age\n1,2\n"), ["#id", "age"]);
         for empty in ["", "\n\n", " , \n"] {
-            let mut records = Records::new(empty.as_bytes(), b',').unwrap();
+            let mut records = RecordReader::new(empty.as_bytes(), b',').unwrap();
             assert!(
                 matches!(read(&mut records, false, None, None), Err(DataError::Empty)),
                 "{empty:?}"

@@ -8,7 +8,7 @@ use memchr::{memchr, memchr2, memmem};
 use super::record::Record;
 
 /// A quotation mark.
-pub(super) const MARK: u8 = b'"';
+pub(super) const QUOTE: u8 = b'"';
 
 /// The escape style for a quotation mark within a quoted cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,46 +21,46 @@ pub(crate) enum Escape {
 
 /// The content that directly follows an opening quotation mark on its line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Behind {
+pub(super) enum AfterQuote {
     /// Ordinary text.
     Text,
     /// The delimiter.
     Separator,
     /// The end of the line.
-    Nothing,
+    LineEnd,
 }
 
 /// The quoting properties of a parsed line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Line {
     /// Set if the line leaves a quoted cell open, to the content that follows its opening mark.
-    pub(super) open: Option<Behind>,
+    pub(super) open: Option<AfterQuote>,
     /// Whether all quotation marks are in valid positions.
     pub(super) is_proper: bool,
     /// Whether there is text between a closing quotation mark and the next delimiter.
-    pub(super) has_rest: bool,
+    pub(super) has_trailing_text: bool,
     /// Whether the line contains a complete quoted cell that has content other than quotation marks and [is not a
     /// gap](is_gap_between_texts).
-    pub(super) has_text: bool,
+    pub(super) has_quoted_cell: bool,
     /// Whether such a cell would not have needed quoting.
     pub(super) quotes_needlessly: bool,
 }
 
 /// Parses the first line of a row in a table of `width` columns, and infers its escape style.
-pub(super) fn begin(
+pub(super) fn parse_first_line(
     line: &[u8],
     delimiter: u8,
     width: usize,
     record: &mut Record,
 ) -> (Line, Escape) {
     record.clear();
-    let doubled = go_on(line, delimiter, Escape::Doubled, None, record);
+    let doubled = parse_cells(line, delimiter, Escape::Doubled, None, record);
     let fits = doubled.open.is_none() && record.fits(width);
     if (doubled.is_proper && (fits || width == 0)) || memmem::find(line, b"\\\"").is_none() {
         return (doubled, Escape::Doubled);
     }
     let mut other = Record::default();
-    let escaped = go_on(line, delimiter, Escape::Backslash, None, &mut other);
+    let escaped = parse_cells(line, delimiter, Escape::Backslash, None, &mut other);
     let is_row = escaped.open.is_none() && other.fits(width);
     let is_better = is_row || (escaped.open.is_some() && !doubled.is_proper);
     if escaped.is_proper && is_better {
@@ -72,11 +72,11 @@ pub(super) fn begin(
 
 /// Appends a line's cells to a record. `within` is the previous line's `open` state if this line continues a quoted
 /// cell.
-pub(super) fn go_on(
+pub(super) fn parse_cells(
     line: &[u8],
     delimiter: u8,
     escape: Escape,
-    within: Option<Behind>,
+    within: Option<AfterQuote>,
     record: &mut Record,
 ) -> Line {
     let (mut at, mut open) = (0, within);
@@ -86,12 +86,12 @@ pub(super) fn go_on(
         if open.is_none() {
             record.begin_cell();
             let blanks = rest(at).iter().take_while(|byte| **byte == b' ').count();
-            if let [MARK, behind @ ..] = rest(at + blanks) {
+            if let [QUOTE, after @ ..] = rest(at + blanks) {
                 at += blanks + 1;
-                open = Some(match behind.first() {
-                    None => Behind::Nothing,
-                    Some(byte) if *byte == delimiter => Behind::Separator,
-                    Some(_) => Behind::Text,
+                open = Some(match after.first() {
+                    None => AfterQuote::LineEnd,
+                    Some(byte) if *byte == delimiter => AfterQuote::Separator,
+                    Some(_) => AfterQuote::Text,
                 });
             }
         }
@@ -99,18 +99,18 @@ pub(super) fn go_on(
         if is_text {
             // A cell that began on an earlier line is not complete on this one.
             let begins_here = at > 0;
-            match text(rest(at), escape, record) {
+            match parse_quoted(rest(at), escape, record) {
                 Some(length) => at += length,
                 None => return Line { open, ..found },
             }
             open = None;
             let written = record.cell_so_far();
             if begins_here
-                && written.iter().any(|byte| *byte != MARK)
+                && written.iter().any(|byte| *byte != QUOTE)
                 && !is_gap_between_texts(written, delimiter)
             {
-                found.has_text = true;
-                found.quotes_needlessly |= memchr2(MARK, delimiter, written).is_none()
+                found.has_quoted_cell = true;
+                found.quotes_needlessly |= memchr2(QUOTE, delimiter, written).is_none()
                     && written.trim_ascii().len() == written.len();
             }
         }
@@ -118,8 +118,8 @@ pub(super) fn go_on(
         let cell = rest(at).get(..end.unwrap_or(usize::MAX)).unwrap_or(rest(at));
         // White space after a quoted cell is ignored, and any other trailing text is appended to the cell.
         let cell = if is_text { cell.trim_ascii() } else { cell };
-        found.has_rest |= is_text && !cell.is_empty();
-        found.is_proper &= if is_text { cell.is_empty() } else { memchr(MARK, cell).is_none() };
+        found.has_trailing_text |= is_text && !cell.is_empty();
+        found.is_proper &= if is_text { cell.is_empty() } else { memchr(QUOTE, cell).is_none() };
         record.add(cell);
         record.end_cell();
         match end {
@@ -137,13 +137,13 @@ pub(super) fn is_gap_between_texts(cell: &[u8], delimiter: u8) -> bool {
 
 /// Appends quoted text up to its closing mark. Returns the offset after the mark, or `None` if the line does not close
 /// it.
-fn text(line: &[u8], escape: Escape, record: &mut Record) -> Option<usize> {
+fn parse_quoted(line: &[u8], escape: Escape, record: &mut Record) -> Option<usize> {
     let mut at = 0;
     loop {
         let rest = line.get(at..).unwrap_or_default();
         let found = match escape {
-            Escape::Doubled => memchr(MARK, rest),
-            Escape::Backslash => memchr2(MARK, b'\\', rest),
+            Escape::Doubled => memchr(QUOTE, rest),
+            Escape::Backslash => memchr2(QUOTE, b'\\', rest),
         };
         let Some(found) = found else {
             record.add(rest);
@@ -152,9 +152,9 @@ fn text(line: &[u8], escape: Escape, record: &mut Record) -> Option<usize> {
         record.add(rest.get(..found).unwrap_or_default());
         at += found + 1;
         match rest.get(found..).unwrap_or_default() {
-            [MARK, MARK, ..] | [b'\\', MARK, ..] => record.add(&[MARK]),
+            [QUOTE, QUOTE, ..] | [b'\\', QUOTE, ..] => record.add(&[QUOTE]),
             [b'\\', b'\\', ..] => record.add(b"\\"),
-            [MARK, ..] => return Some(at),
+            [QUOTE, ..] => return Some(at),
             _ => {
                 record.add(b"\\");
                 continue;
@@ -170,7 +170,7 @@ mod tests {
 
     fn cells(line: &str, width: usize) -> (Vec<String>, Line) {
         let mut record = Record::default();
-        let (found, _) = begin(line.as_bytes(), b',', width, &mut record);
+        let (found, _) = parse_first_line(line.as_bytes(), b',', width, &mut record);
         (record.iter().map(|cell| String::from_utf8_lossy(cell).into_owned()).collect(), found)
     }
 
@@ -195,13 +195,13 @@ mod tests {
     #[test]
     fn a_line_says_whether_it_leaves_a_text_open() {
         for (line, open, is_proper) in [
-            ("1,\"a", Some(Behind::Text), true),
-            ("1,\"", Some(Behind::Nothing), true),
-            ("\",1", Some(Behind::Separator), true),
-            ("a\",\"b", Some(Behind::Text), false),
+            ("1,\"a", Some(AfterQuote::Text), true),
+            ("1,\"", Some(AfterQuote::LineEnd), true),
+            ("\",1", Some(AfterQuote::Separator), true),
+            ("a\",\"b", Some(AfterQuote::Text), false),
             ("6\",1", None, false),
             ("a,\"b\"", None, true),
-            (r#"1,"a \"b\""#, Some(Behind::Text), true),
+            (r#"1,"a \"b\""#, Some(AfterQuote::Text), true),
         ] {
             let found = cells(line, 2).1;
             assert_eq!((found.open, found.is_proper), (open, is_proper), "{line}");

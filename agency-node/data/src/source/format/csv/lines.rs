@@ -8,7 +8,7 @@ use memchr::{memchr, memchr_iter, memchr2};
 pub(super) const CHUNK: usize = 1 << 18;
 
 /// Maximum line length in bytes. The remainder is treated as the next line.
-const LONGEST: usize = 64 << 20;
+const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// Reads lines.
 pub(super) struct Lines<R> {
@@ -41,13 +41,13 @@ impl<R: Read> Lines<R> {
     }
 
     /// Returns the buffered bytes from the next line on.
-    pub(super) fn ahead(&self) -> &[u8] {
+    pub(super) fn buffered(&self) -> &[u8] {
         self.buffer.get(self.at..).unwrap_or_default()
     }
 
     /// Iterates over the buffered lines, without their terminators.
-    pub(super) fn all_ahead(&self) -> impl Iterator<Item = &[u8]> {
-        self.ahead().split(|byte| *byte == self.line_end).map(<[u8]>::trim_ascii_end)
+    pub(super) fn buffered_lines(&self) -> impl Iterator<Item = &[u8]> {
+        self.buffered().split(|byte| *byte == self.line_end).map(<[u8]>::trim_ascii_end)
     }
 
     /// Number of the next line, 1-based.
@@ -61,25 +61,25 @@ impl<R: Read> Lines<R> {
     }
 
     /// Returns whether the input is exhausted.
-    pub(super) fn is_over(&mut self) -> io::Result<bool> {
-        Ok(self.ahead().is_empty() && !self.fill()?)
+    pub(super) fn is_exhausted(&mut self) -> io::Result<bool> {
+        Ok(self.buffered().is_empty() && !self.fill()?)
     }
 
     /// Returns the line from offset `from` to `end`, or to the end of the source, without its terminator.
-    pub(super) fn from(&self, from: usize, end: Option<usize>) -> &[u8] {
-        let ahead = self.ahead();
+    pub(super) fn slice(&self, from: usize, end: Option<usize>) -> &[u8] {
+        let ahead = self.buffered();
         let line = ahead.get(from..end.unwrap_or(ahead.len())).unwrap_or_default();
         line.strip_suffix(b"\r").unwrap_or(line)
     }
 
     /// Finds the end of the line that contains offset `from`. Returns `None` if the source ends first or the line is
     /// too long.
-    pub(super) fn end(&mut self, from: usize) -> io::Result<Option<usize>> {
+    pub(super) fn find_line_end(&mut self, from: usize) -> io::Result<Option<usize>> {
         self.find(from, memchr)
     }
 
     /// Finds the end of the next line or the first occurrence of `byte`, whichever comes first.
-    pub(super) fn end_or(&mut self, byte: u8) -> io::Result<Option<usize>> {
+    pub(super) fn find_line_end_or(&mut self, byte: u8) -> io::Result<Option<usize>> {
         self.find(0, |line_end, bytes| memchr2(byte, line_end, bytes))
     }
 
@@ -91,12 +91,12 @@ impl<R: Read> Lines<R> {
     ) -> io::Result<Option<usize>> {
         let mut searched = from;
         loop {
-            let ahead = self.ahead().get(searched..).unwrap_or_default();
+            let ahead = self.buffered().get(searched..).unwrap_or_default();
             if let Some(found) = search(self.line_end, ahead) {
                 return Ok(Some(searched + found));
             }
-            searched = self.ahead().len().max(from);
-            if searched - from > LONGEST || !self.fill()? {
+            searched = self.buffered().len().max(from);
+            if searched - from > MAX_LINE_BYTES || !self.fill()? {
                 return Ok(None);
             }
         }
@@ -104,7 +104,7 @@ impl<R: Read> Lines<R> {
 
     /// Advances by `bytes` bytes.
     pub(super) fn consume(&mut self, bytes: usize) {
-        let passed = self.ahead();
+        let passed = self.buffered();
         let passed = passed.get(..bytes).unwrap_or(passed);
         let (lines, length) = (memchr_iter(self.line_end, passed).count(), passed.len());
         self.number += lines as u64;

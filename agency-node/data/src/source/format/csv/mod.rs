@@ -4,24 +4,24 @@ mod evidence;
 mod header;
 mod line;
 mod lines;
+mod multiline;
 mod quoting;
 mod record;
 mod records;
 mod simple;
-mod texts;
 mod title;
 
 use std::io::Read;
 
-use self::header::Place;
+use self::header::HeaderPosition;
 use self::line::Escape;
+pub use self::multiline::{OpenEnds, TextRule};
 pub use self::quoting::{QuoteEvidence, Quoting};
 use self::record::Record;
-use self::records::{RecordStatus, Records, Texts};
-pub use self::texts::{OpenEnds, TextRule};
+use self::records::{MultilineMode, RecordReader, RecordStatus};
 use crate::error::{DataError, UNCLOSED_QUOTE};
-use crate::source::batch::{BATCH, Batch};
-use crate::source::decode::Decoded;
+use crate::source::batch::{Batch, MAX_BATCH_ROWS};
+use crate::source::decode::Utf8Reader;
 use crate::source::dictionary::Dictionary;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
@@ -29,50 +29,50 @@ use crate::source::signature::{first_line, foreign_format};
 use crate::source::{Notes, Structure, Table};
 
 /// Unwraps a cell written as `="01001"`, the notation that makes Excel keep leading zeros.
-fn unwrapped(cell: &[u8]) -> &[u8] {
+fn unwrap_excel_text(cell: &[u8]) -> &[u8] {
     let text = cell.strip_prefix(b"=\"").and_then(|text| text.strip_suffix(b"\""));
     text.filter(|text| !text.contains(&b'"')).unwrap_or(cell)
 }
 
 /// Adds a row to a batch. Each cell is a slice that starts with its text, and the text's length.
 #[inline(always)]
-fn add<'a>(
+fn push_batch_row<'a>(
     dictionaries: &mut [Dictionary],
     batch: &mut Batch,
     cells: impl Iterator<Item = (&'a [u8], usize)>,
 ) {
     for ((dictionary, column), cell) in dictionaries.iter_mut().zip(&mut batch.columns).zip(cells) {
         let put = |row: &mut Row, at| row.set_text(at, cell.0.get(..cell.1).unwrap_or_default());
-        column.codes.push(dictionary.code_of_text(cell, &mut column.fresh, put));
+        column.codes.push(dictionary.code_of_text(cell, &mut column.new_cells, put));
     }
     batch.rows += 1;
 }
 
 /// The dialect of a CSV file. Unset fields are detected from the file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CsvForm {
+pub struct CsvDialect {
     /// The cell delimiter; detected from the header.
     pub delimiter: Option<u8>,
     /// Number of lines above the header; detected from the first lines.
-    pub above: Option<usize>,
+    pub lines_above: Option<usize>,
     /// Number of header lines; detected from the first lines.
-    pub header: Option<usize>,
+    pub header_lines: Option<usize>,
     /// Whether quoted cells may span lines. They may if this is unset.
     pub multiline: Option<bool>,
     /// The rule that distinguishes new rows from continuation lines. If it is unset, only quotation marks decide, or a
     /// default rule if `multiline` is true.
-    pub texts: Option<TextRule>,
+    pub text_rule: Option<TextRule>,
     /// How texts are quoted. Takes precedence over `multiline` and `texts`.
     pub quoting: Option<Quoting>,
 }
 
 /// A CSV table.
 pub struct CsvTable<R> {
-    records: Records<Decoded<R>>,
+    records: RecordReader<Utf8Reader<R>>,
     header: Record,
     /// The position of the header.
-    place: Place,
-    places: Vec<usize>,
+    header_position: HeaderPosition,
+    positions: Vec<usize>,
     record: Record,
     /// The count and first line of all-empty rows between other rows. `blank_since` has those since the last non-empty
     /// row.
@@ -89,49 +89,59 @@ impl<R: Read> CsvTable<R> {
     /// # Errors
     /// [`DataError::Empty`] if there is no header, or an I/O error.
     pub fn new(source: R, delimiter: u8) -> Result<Self, DataError> {
-        let form = CsvForm { delimiter: Some(delimiter), ..CsvForm::default() };
-        Self::written(source, form, None)
+        let form = CsvDialect { delimiter: Some(delimiter), ..CsvDialect::default() };
+        Self::with_dialect(source, form, None)
     }
 
     /// Like [`CsvTable::new`], with the given dialect and encoding.
     ///
     /// # Errors
     /// As [`CsvTable::new`].
-    pub fn written(
+    pub fn with_dialect(
         source: R,
-        form: CsvForm,
+        form: CsvDialect,
         encoding: Option<&'static encoding_rs::Encoding>,
     ) -> Result<Self, DataError> {
-        let CsvForm { delimiter, above, header: lines, multiline, texts, quoting } = form;
-        let records = Records::new(Decoded::new(source, encoding), delimiter.unwrap_or(b','));
+        let CsvDialect {
+            delimiter,
+            lines_above: above,
+            header_lines: lines,
+            multiline,
+            text_rule: texts,
+            quoting,
+        } = form;
+        let records =
+            RecordReader::new(Utf8Reader::new(source, encoding), delimiter.unwrap_or(b','));
         let mut records =
             records.map_err(|source| DataError::Io { path: Default::default(), source })?;
         // If the header's position is known, the rows below it are not examined.
-        let start = if above.is_some() { first_line(records.ahead()) } else { records.ahead() };
+        let start =
+            if above.is_some() { first_line(records.buffered()) } else { records.buffered() };
         if let Some(what) = foreign_format(start) {
             return Err(DataError::Malformed(what.to_owned()));
         }
-        let (header, place) = header::read(&mut records, delimiter.is_some(), above, lines)?;
+        let (header, position) = header::read(&mut records, delimiter.is_some(), above, lines)?;
         let width = header.len();
-        let by_rule = || Texts::By(texts.unwrap_or_else(|| TextRule::unknown(width)));
+        let by_rule =
+            || MultilineMode::Rule(texts.unwrap_or_else(|| TextRule::default_for_width(width)));
         records.start(
             width,
             match (quoting, multiline) {
-                (Some(Quoting::Standard), _) => Texts::Standard(Escape::Doubled),
-                (Some(Quoting::Backslash), _) => Texts::Standard(Escape::Backslash),
-                (Some(Quoting::SingleLine), _) | (None, Some(false)) => Texts::OfOneLine,
-                (None, None) => Texts::Any(u64::MAX),
+                (Some(Quoting::Standard), _) => MultilineMode::Standard(Escape::Doubled),
+                (Some(Quoting::Backslash), _) => MultilineMode::Standard(Escape::Backslash),
+                (Some(Quoting::SingleLine), _) | (None, Some(false)) => MultilineMode::SingleLine,
+                (None, None) => MultilineMode::Detect(u64::MAX),
                 (None, Some(true)) => by_rule(),
             },
         );
-        let (places, record) = (Vec::new(), Record::default());
+        let (positions, record) = (Vec::new(), Record::default());
         let (blank, blank_since, dictionaries) = Default::default();
         let keeps_blank_rows = false;
         Ok(Self {
             records,
             header,
-            place,
-            places,
+            header_position: position,
+            positions,
             record,
             blank,
             blank_since,
@@ -148,21 +158,24 @@ impl<R: Read> CsvTable<R> {
     }
 
     /// Refines a missing-column error if a later line contains the name and may be the real header.
-    fn further_down(&self, error: DataError) -> DataError {
+    fn suggest_later_header(&self, error: DataError) -> DataError {
         let DataError::MissingColumn { column, .. } = &error else { return error };
-        let lines = self.records.lines_ahead();
-        let Some(place) = title::line_with(lines, self.records.delimiter, column) else {
+        let lines = self.records.buffered_lines();
+        let Some(position) = title::line_with(lines, self.records.delimiter, column) else {
             return error;
         };
-        DataError::HeaderBelow { column: column.clone(), line: self.records.line() + place as u64 }
+        DataError::HeaderBelow {
+            column: column.clone(),
+            line: self.records.line() + position as u64,
+        }
     }
 }
 
 impl<R: Read> Table for CsvTable<R> {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let names = Names::of(self.header.iter());
+        let names = Names::new(self.header.iter());
         let found: Result<Vec<usize>, _> = columns.iter().map(|c| names.find(c)).collect();
-        self.places = found.map_err(|error| self.further_down(error))?;
+        self.positions = found.map_err(|error| self.suggest_later_header(error))?;
         Ok(())
     }
 
@@ -177,7 +190,7 @@ impl<R: Read> Table for CsvTable<R> {
                 Some(_) if record.is_blank() => {
                     let is_row = record.len() > 1 || width == 1;
                     if is_row && self.keeps_blank_rows {
-                        row.start(line, self.places.len());
+                        row.start(line, self.positions.len());
                         return Ok(true);
                     }
                     let (rows, first) = &mut self.blank_since;
@@ -192,7 +205,7 @@ impl<R: Read> Table for CsvTable<R> {
             self.blank =
                 (self.blank.0 + rows, if self.blank.0 == 0 { first } else { self.blank.1 });
         }
-        row.start(line, self.places.len());
+        row.start(line, self.positions.len());
         if found == RecordStatus::Unclosed {
             row.set_defect(Defect::Malformed(UNCLOSED_QUOTE));
             return Ok(true);
@@ -210,14 +223,14 @@ impl<R: Read> Table for CsvTable<R> {
             row.set_defect(Defect::Ragged { expected, found });
             return Ok(true);
         }
-        for (i, at) in self.places.iter().enumerate() {
-            row.set_text(i, unwrapped(record.get(*at)));
+        for (i, at) in self.positions.iter().enumerate() {
+            row.set_text(i, unwrap_excel_text(record.get(*at)));
         }
         Ok(true)
     }
 
     fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
-        let width = self.places.len();
+        let width = self.positions.len();
         batch.start(width);
         self.dictionaries.resize_with(width, || Dictionary::new(width));
         for (dictionary, column) in self.dictionaries.iter_mut().zip(&mut batch.columns) {
@@ -225,21 +238,21 @@ impl<R: Read> Table for CsvTable<R> {
         }
         let (form, mut row, mut spans) = (self.records.simple_form(), Row::default(), Vec::new());
         // Long texts end a batch early.
-        while batch.rows < BATCH && !self.dictionaries.iter().any(Dictionary::is_full) {
+        while batch.rows < MAX_BATCH_ROWS && !self.dictionaries.iter().any(Dictionary::is_full) {
             if let Some(form) = form {
-                let (bytes, most) = (self.records.ahead(), BATCH - batch.rows);
-                let (rows, length) = simple::read(bytes, form, most, &mut spans, |spans| {
-                    add(
+                let (bytes, max_rows) = (self.records.buffered(), MAX_BATCH_ROWS - batch.rows);
+                let (rows, length) = simple::read(bytes, form, max_rows, &mut spans, |spans| {
+                    push_batch_row(
                         &mut self.dictionaries,
                         batch,
-                        self.places.iter().map(|place| {
-                            let (start, end) = spans.get(*place).copied().unwrap_or_default();
+                        self.positions.iter().map(|position| {
+                            let (start, end) = spans.get(*position).copied().unwrap_or_default();
                             (bytes.get(start..).unwrap_or_default(), end - start)
                         }),
                     );
                 });
                 self.records.consume(length);
-                if rows == most {
+                if rows == max_rows {
                     break;
                 }
             }
@@ -250,29 +263,29 @@ impl<R: Read> Table for CsvTable<R> {
                 batch.defective += 1;
                 continue;
             }
-            let texts = (0..width).map(|at| row.whole_text(at));
-            add(&mut self.dictionaries, batch, texts.map(|text| (text, text.len())));
+            let texts = (0..width).map(|at| row.untrimmed_text(at));
+            push_batch_row(&mut self.dictionaries, batch, texts.map(|text| (text, text.len())));
         }
         Ok(batch.rows > 0 || batch.defective > 0)
     }
 
     fn notes(&self) -> Notes {
-        let (rule, lost) = self.records.evidence.rule();
+        let (rule, lost) = self.records.evidence.best_rule();
         // A `quoted` rule permits multi-line cells even if none has occurred yet.
         let multiline = self.records.seen_multiline || rule.quoted;
-        let form = CsvForm {
+        let form = CsvDialect {
             delimiter: Some(self.records.delimiter),
-            above: Some(self.place.above),
-            header: Some(self.place.lines),
+            lines_above: Some(self.header_position.above),
+            header_lines: Some(self.header_position.lines),
             multiline: Some(multiline),
-            texts: multiline.then_some(rule),
+            text_rule: multiline.then_some(rule),
             quoting: None,
         };
         let lost_texts = Some(lost).filter(|(rows, _)| multiline && *rows > 0);
         let blank = Some(self.blank).filter(|(rows, _)| *rows > 0);
         let structure = Structure {
             quotes: self.records.quotes,
-            other_lines_above: self.place.other_above,
+            other_lines_above: self.header_position.other_above,
             ..Structure::default()
         };
         Notes { form: Some(form), structure, lost_texts, blank, ..Notes::default() }

@@ -8,7 +8,7 @@ use memchr::{memchr_iter, memmem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::line::{Behind, Escape, Line, go_on};
+use super::line::{AfterQuote, Escape, Line, parse_cells};
 use super::record::Record;
 
 /// How texts are quoted.
@@ -56,9 +56,10 @@ impl QuoteEvidence {
         delimiter: u8,
         number: u64,
     ) {
-        let parse = |escape, within| go_on(line, delimiter, escape, within, &mut Record::default());
+        let parse =
+            |escape, within| parse_cells(line, delimiter, escape, within, &mut Record::default());
         let closes_text = |escape| {
-            let continued = parse(escape, Some(Behind::Text));
+            let continued = parse(escape, Some(AfterQuote::Text));
             continued.is_proper && continued.open.is_none()
         };
         if !parsed.is_proper && (closes_text(Escape::Doubled) || closes_text(Escape::Backslash)) {

@@ -3,14 +3,14 @@
 //! A simple line has as many cells as the header, not all of them empty, and quotation marks only around whole cells.
 //! All other lines are left to [`super::records`].
 
-use super::line::{MARK, is_gap_between_texts};
+use super::line::{QUOTE, is_gap_between_texts};
 
 /// Number of bytes that are scanned at once.
 const BLOCK: usize = 64;
 
 /// The row format that the fast path expects.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Form {
+pub(super) struct RowFormat {
     pub(super) delimiter: u8,
     pub(super) line_end: u8,
     /// Cells of a row.
@@ -27,16 +27,16 @@ pub(super) type Span = (usize, usize);
 #[inline]
 pub(super) fn read(
     bytes: &[u8],
-    form: Form,
-    most: usize,
+    form: RowFormat,
+    max_rows: usize,
     cells: &mut Vec<Span>,
     mut row: impl FnMut(&[Span]),
 ) -> (usize, usize) {
     cells.resize(form.width, (0, 0));
-    let mut stops = Stops { bytes, form, next: 0, found: 0 };
+    let mut scanner = StructuralScanner { bytes, form, next: 0, found: 0 };
     let (mut lines, mut start) = (0, 0);
-    while lines < most
-        && let Some(end) = line(&mut stops, start, cells)
+    while lines < max_rows
+        && let Some(end) = split_line(&mut scanner, start, cells)
     {
         row(cells);
         (lines, start) = (lines + 1, end);
@@ -46,24 +46,28 @@ pub(super) fn read(
 
 /// Splits the line at `start` and returns the start of the next one, or `None` if the line is not simple.
 #[inline(always)]
-fn line(stops: &mut Stops<'_>, mut start: usize, cells: &mut [Span]) -> Option<usize> {
-    let Stops { bytes, form, .. } = *stops;
+fn split_line(
+    scanner: &mut StructuralScanner<'_>,
+    mut start: usize,
+    cells: &mut [Span],
+) -> Option<usize> {
+    let StructuralScanner { bytes, form, .. } = *scanner;
     let (mut has_text, last) = (false, cells.len().checked_sub(1)?);
     for (column, cell) in cells.iter_mut().enumerate() {
-        let (mut at, mut byte) = stops.next()?;
+        let (mut at, mut byte) = scanner.next()?;
         // A carriage return before the line feed is part of the terminator.
         let end = |at: usize| {
             at - usize::from(column == last && at > start && bytes.get(at - 1) == Some(&b'\r'))
         };
-        if byte != MARK {
+        if byte != QUOTE {
             *cell = (start, end(at));
         } else {
             // The general parser skips spaces before a quotation mark, even if space is the delimiter.
             if at != start || form.delimiter == b' ' {
                 return None;
             }
-            let closing = stops.closing()?;
-            (at, byte) = stops.next()?;
+            let closing = scanner.closing()?;
+            (at, byte) = scanner.next()?;
             if end(at) != closing + 1 {
                 return None;
             }
@@ -83,23 +87,26 @@ fn line(stops: &mut Stops<'_>, mut start: usize, cells: &mut [Span]) -> Option<u
 }
 
 /// A scanner for structural bytes: delimiters, line terminators and quotation marks.
-struct Stops<'a> {
+struct StructuralScanner<'a> {
     bytes: &'a [u8],
-    form: Form,
+    form: RowFormat,
     /// The offset of the next block. `found` has a bit for each remaining structural byte of the current block.
     next: usize,
     found: u64,
 }
 
-impl Stops<'_> {
+impl StructuralScanner<'_> {
     /// Returns the offset and value of the next structural byte.
     #[inline(always)]
     fn next(&mut self) -> Option<(usize, u8)> {
         while self.found == 0 {
             let rest = self.bytes.get(self.next..)?;
             self.found = match rest.first_chunk() {
-                Some(block) => stops_of(block, self.form),
-                None => stops_of(&std::array::from_fn(|at| *rest.get(at).unwrap_or(&0)), self.form),
+                Some(block) => structural_mask(block, self.form),
+                None => structural_mask(
+                    &std::array::from_fn(|at| *rest.get(at).unwrap_or(&0)),
+                    self.form,
+                ),
             };
             self.next += BLOCK;
         }
@@ -113,7 +120,7 @@ impl Stops<'_> {
     fn closing(&mut self) -> Option<usize> {
         loop {
             match self.next()? {
-                (at, MARK) => return Some(at),
+                (at, QUOTE) => return Some(at),
                 (_, byte) if byte == self.form.line_end => return None,
                 _ => {}
             }
@@ -123,12 +130,12 @@ impl Stops<'_> {
 
 /// Returns a bit mask of the block's structural bytes.
 #[inline(never)]
-fn stops_of(block: &[u8; BLOCK], Form { delimiter, line_end, .. }: Form) -> u64 {
+fn structural_mask(block: &[u8; BLOCK], RowFormat { delimiter, line_end, .. }: RowFormat) -> u64 {
     /// Multiplying by this constant gathers the lowest bits of eight bytes into the highest byte.
     const GATHER: u64 = 0x0102_0408_1020_4080;
     let mut flags = [0; BLOCK];
     for (flag, byte) in flags.iter_mut().zip(block) {
-        *flag = u8::from((*byte == delimiter) | (*byte == line_end) | (*byte == MARK));
+        *flag = u8::from((*byte == delimiter) | (*byte == line_end) | (*byte == QUOTE));
     }
     let words = flags.as_chunks().0.iter().rev();
     words.fold(0, |found, word| found << 8 | u64::from_le_bytes(*word).wrapping_mul(GATHER) >> 56)
@@ -140,7 +147,7 @@ mod tests {
 
     fn rows(text: &str, quoted: bool) -> Vec<String> {
         let (form, mut rows) =
-            (Form { delimiter: b',', line_end: b'\n', width: 2, quoted }, vec![]);
+            (RowFormat { delimiter: b',', line_end: b'\n', width: 2, quoted }, vec![]);
         read(text.as_bytes(), form, 9, &mut Vec::new(), |cells| {
             rows.push(cells.iter().map(|(a, b)| &text[*a..*b]).collect::<Vec<_>>().join("|"));
         });

@@ -3,7 +3,10 @@
 //! A later line is taken as the header only if it does not fit the title's width, so a readable table keeps its header.
 //! The evidence for a header is a line of names with numbers below them.
 
-use super::header::{MOST_ABOVE, are_names, cells, is_open, said, separator_of_header};
+use super::header::{
+    MAX_TITLE_LINES, are_names, declared_delimiter, has_open_quote, separator_of_header,
+    split_cells,
+};
 use crate::source::column_key;
 
 /// Returns the real header's line and delimiter if the `found` header is a title above it. `fixed` is a declared
@@ -14,27 +17,27 @@ pub(super) fn header_below(
     fixed: Option<u8>,
 ) -> Option<(usize, u8)> {
     let (first, delimiter) = found;
-    let fixed = fixed.or_else(|| lines.first().copied().and_then(said));
+    let fixed = fixed.or_else(|| lines.first().copied().and_then(declared_delimiter));
     // A quoted cell that spans lines is not a title.
-    let title = lines.get(first).filter(|line| !is_open(line))?;
-    let (width, mut rows) = (cells(title, delimiter).len(), 0);
+    let title = lines.get(first).filter(|line| !has_open_quote(line))?;
+    let (width, mut rows) = (split_cells(title, delimiter).len(), 0);
     // Trailing white space was trimmed from the lines, and may have delimited cells.
-    if width > 1 && (delimiter.is_ascii_whitespace() || !is_text(title, delimiter)) {
+    if width > 1 && (delimiter.is_ascii_whitespace() || !looks_like_prose(title, delimiter)) {
         return None;
     }
-    for at in first + 1..lines.len().min(MOST_ABOVE) {
+    for at in first + 1..lines.len().min(MAX_TITLE_LINES) {
         let ahead = lines.get(at..)?;
         let (line, rest) = ahead.split_first()?;
-        if is_open(line) {
+        if has_open_quote(line) {
             return None;
         }
         let separator = fixed.unwrap_or_else(|| separator_of_header(ahead));
-        let names = cells(line, separator);
+        let names = split_cells(line, separator);
         if !fits(line, delimiter, width) || (width == 1 && names.len() > 1) {
             if is_header(&names, separator, rest) {
                 return Some((at, separator));
             }
-        } else if width > 1 && cells(line, delimiter).into_iter().any(is_number) {
+        } else if width > 1 && split_cells(line, delimiter).into_iter().any(is_number) {
             // One such line may be a note (`as of, 2024`). Several are a table, and any later header belongs to
             // another table.
             rows += 1;
@@ -57,9 +60,9 @@ pub(super) fn line_with<'a>(
         let name = String::from_utf8_lossy(cell);
         column_key(name.trim_matches('"')) == key
     };
-    let has = |line, delimiter| cells(line, delimiter).into_iter().any(is_name);
+    let has = |line, delimiter| split_cells(line, delimiter).into_iter().any(is_name);
     lines
-        .take(MOST_ABOVE)
+        .take(MAX_TITLE_LINES)
         .position(|line| has(line, delimiter) || has(line, separator_of_header(&[line])))
 }
 
@@ -74,7 +77,7 @@ fn is_header(names: &[&[u8]], separator: u8, below: &[&[u8]]) -> bool {
     let below: Vec<&[u8]> = below.iter().copied().filter(|line| !line.is_empty()).collect();
     let is_row = |line: &&[u8]| fits(line, separator, width);
     let rows: Vec<_> =
-        below.iter().copied().filter(is_row).map(|line| cells(line, separator)).collect();
+        below.iter().copied().filter(is_row).map(|line| split_cells(line, separator)).collect();
     let has_numbers = |at: usize| {
         let numbers = rows.iter().filter(|row| row.get(at).copied().is_some_and(is_number));
         2 * numbers.count() > rows.len()
@@ -84,16 +87,16 @@ fn is_header(names: &[&[u8]], separator: u8, below: &[&[u8]]) -> bool {
 
 /// Returns whether a line is a row of `width` cells. With a white-space delimiter, trailing empty cells may be absent.
 fn fits(line: &[u8], delimiter: u8, width: usize) -> bool {
-    let cells = cells(line, delimiter);
+    let cells = split_cells(line, delimiter);
     let is_whole = cells.len() >= width || (delimiter.is_ascii_whitespace() && cells.len() > 1);
     is_whole && cells.iter().skip(width).all(|cell| cell.is_empty())
 }
 
 /// Returns whether a line looks like prose: it has a space after a delimiter, or a number. Any other line stays the
 /// header, regardless of the rows below.
-fn is_text(line: &[u8], delimiter: u8) -> bool {
+fn looks_like_prose(line: &[u8], delimiter: u8) -> bool {
     line.windows(2).any(|pair| pair == [delimiter, b' '])
-        || cells(line, delimiter).into_iter().any(is_number)
+        || split_cells(line, delimiter).into_iter().any(is_number)
 }
 
 /// Whether a cell begins as numbers and dates do.
@@ -104,19 +107,19 @@ fn is_number(cell: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{CsvForm, CsvTable};
+    use super::super::{CsvDialect, CsvTable};
     use crate::source::{Row, Table};
 
     /// The names that a file has, and how many rows can be read.
-    fn read(text: &str, form: CsvForm) -> (Vec<String>, usize) {
-        let mut table = CsvTable::written(text.as_bytes(), form, None).unwrap();
+    fn read(text: &str, form: CsvDialect) -> (Vec<String>, usize) {
+        let mut table = CsvTable::with_dialect(text.as_bytes(), form, None).unwrap();
         let (mut row, mut rows) = (Row::default(), 0);
         while table.next(&mut row).unwrap() {
             rows += usize::from(row.defect().is_none());
         }
         // The stored format gives the same result without detection.
-        let known = CsvForm { delimiter: form.delimiter, ..table.notes().form.unwrap() };
-        let again = CsvTable::written(text.as_bytes(), known, None).unwrap();
+        let known = CsvDialect { delimiter: form.delimiter, ..table.notes().form.unwrap() };
+        let again = CsvTable::with_dialect(text.as_bytes(), known, None).unwrap();
         assert_eq!(again.names(), table.names(), "{text:?}");
         (table.names().unwrap(), rows)
     }
@@ -136,7 +139,7 @@ mod tests {
         ] {
             let text = format!("{title}\nno;age;km;town\n1;45;12,5;Ulm\n2;33;0,5;\n3;;7;Bonn\n");
             for delimiter in [None, Some(b';')] {
-                let (names, rows) = read(&text, CsvForm { delimiter, ..CsvForm::default() });
+                let (names, rows) = read(&text, CsvDialect { delimiter, ..CsvDialect::default() });
                 assert_eq!((names.join(" ").as_str(), rows), ("no age km town", 3), "{text:?}");
             }
         }
@@ -156,7 +159,7 @@ mod tests {
             // Rows of a second table are reported as errors, not silently skipped.
             ("age,ill\n45,1\n33,0\nno,age,ill\n1,45,1\n2,33,0\n3,20,0\n", 2, 2),
         ] {
-            let (names, found) = read(text, CsvForm::default());
+            let (names, found) = read(text, CsvDialect::default());
             assert_eq!((names.len(), found), (width, rows), "{text:?}");
         }
     }
@@ -164,7 +167,8 @@ mod tests {
     #[test]
     fn a_header_that_is_further_down_is_named() {
         let text = "Person,,Work\n\"no\",Age,town\n1,45,Ulm\n";
-        let mut table = CsvTable::written(text.as_bytes(), CsvForm::default(), None).unwrap();
+        let mut table =
+            CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
         let error = table.select(&["age".to_owned()]).unwrap_err().to_string();
         assert!(error.contains("no column \"age\", and line 2 has one"), "{error}");
         let error = table.select(&["sex".to_owned()]).unwrap_err().to_string();

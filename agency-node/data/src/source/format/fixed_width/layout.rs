@@ -6,7 +6,7 @@ use std::path::Path;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::source::{self, Reading, Row, column_key};
+use crate::source::{self, ReadOptions, Row, column_key};
 
 /// Maximum record length in bytes, which is also the last position that a field may have.
 pub(super) const MAX_RECORD_BYTES: usize = 1 << 20;
@@ -57,7 +57,8 @@ impl Layout {
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, String> {
         const KEYS: [&str; 5] = ["name", "start", "end", "width", "decimals"];
         let path = path.as_ref();
-        let mut table = source::open(path, Reading::of(path)).map_err(|e| e.to_string())?;
+        let mut table =
+            source::open(path, ReadOptions::from_path(path)).map_err(|e| e.to_string())?;
         let names: Vec<String> =
             table.names().into_iter().flatten().map(|n| column_key(&n)).collect();
         let has = |key: &str| names.iter().any(|name| name == key);
@@ -70,7 +71,7 @@ impl Layout {
         table.select(&keys).map_err(|e| e.to_string())?;
         let (mut row, mut fields) = (Row::default(), Vec::new());
         while table.next(&mut row).map_err(|e| e.to_string())? {
-            if let Some(error) = crate::DataError::of_row(&row) {
+            if let Some(error) = crate::DataError::from_row(&row) {
                 return Err(error.to_string());
             }
             let text = |key: &str| {

@@ -9,10 +9,10 @@ use std::io::{self, BufRead, BufReader, Read};
 pub use self::layout::{Field, Layout};
 use self::layout::{MAX_RECORD_BYTES, Span};
 use crate::error::DataError;
-use crate::source::decode::Decoded;
+use crate::source::decode::Utf8Reader;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
-use crate::source::{Notes, Reading, Table};
+use crate::source::{Notes, ReadOptions, Table};
 
 const NO_LINE_BREAKS: &str =
     "the line is longer than 1 MiB or holds a carriage return: end each record with a line feed";
@@ -25,7 +25,7 @@ const END_OF_FILE: u8 = 0x1a;
 
 /// A fixed-width table.
 pub(crate) struct FixedWidthTable<R> {
-    source: BufReader<Decoded<R>>,
+    source: BufReader<Utf8Reader<R>>,
     layout: Layout,
     selected: Vec<Span>,
     text: Vec<u8>,
@@ -40,8 +40,8 @@ pub(crate) struct FixedWidthTable<R> {
 }
 
 impl<R: Read> FixedWidthTable<R> {
-    pub(crate) fn new(source: R, layout: Layout, reading: &Reading) -> Self {
-        let mut source = Decoded::new(source, reading.encoding);
+    pub(crate) fn new(source: R, layout: Layout, reading: &ReadOptions) -> Self {
+        let mut source = Utf8Reader::new(source, reading.encoding);
         reading.stored_encoding.into_iter().for_each(|encoding| source.fix_encoding(encoding));
         Self {
             source: BufReader::with_capacity(1 << 16, source),
@@ -52,7 +52,7 @@ impl<R: Read> FixedWidthTable<R> {
             line: 0,
             lines_above: reading.part.lines_above.unwrap_or(0) as u64,
             keeps_blank_rows: reading.keeps_blank_rows,
-            checks_last_line: reading.csv.above.is_none(),
+            checks_last_line: reading.csv.lines_above.is_none(),
         }
     }
 
@@ -115,7 +115,7 @@ impl<R: Read> FixedWidthTable<R> {
 impl<R: Read> Table for FixedWidthTable<R> {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         let spans = &self.layout.0;
-        let names = Names::of(spans.iter().map(|span| span.name.as_bytes()));
+        let names = Names::new(spans.iter().map(|span| span.name.as_bytes()));
         let places: Result<Vec<usize>, _> = columns.iter().map(|name| names.find(name)).collect();
         self.selected = places?.into_iter().filter_map(|at| spans.get(at).cloned()).collect();
         Ok(())

@@ -17,7 +17,7 @@ use crate::source::{Table, decode};
 use tributary_settings::nearest::nearest;
 
 /// Maximum file size in bytes.
-const MAX_FILE: u64 = 64 << 20;
+const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// Maximum folder depth.
 const MAX_DEPTH: usize = 16;
@@ -47,7 +47,7 @@ enum Column {
     Label,
     Text,
     /// The index of one pixel value.
-    Point(usize),
+    Pixel(usize),
 }
 
 impl Folder {
@@ -69,16 +69,16 @@ impl Folder {
             ("text", Content::Texts) => Some(Column::Text),
             (name, Content::Images(shape)) => {
                 let digits = name.strip_prefix('p')?;
-                let point: usize = digits.parse().ok()?;
-                let plain = point.to_string() == digits && point < shape.values();
-                plain.then_some(Column::Point(point))
+                let index: usize = digits.parse().ok()?;
+                let plain = index.to_string() == digits && index < shape.value_count();
+                plain.then_some(Column::Pixel(index))
             }
             _ => None,
         }
     }
 
     /// Sets the `file` and `label` cells, even for an unusable file.
-    fn name(&self, file: &Path, row: &mut Row) {
+    fn set_path_cells(&self, file: &Path, row: &mut Row) {
         let name = file.to_string_lossy().replace('\\', "/");
         for (at, column) in self.columns.iter().enumerate() {
             match column {
@@ -87,7 +87,7 @@ impl Folder {
                     let label = name.split_once('/').map(|(label, _)| label).unwrap_or_default();
                     row.set_text(at, label.as_bytes());
                 }
-                Column::Text | Column::Point(_) => {}
+                Column::Text | Column::Pixel(_) => {}
             }
         }
     }
@@ -97,13 +97,13 @@ impl Folder {
     /// # Errors
     /// The problem, as a phrase that follows the file name: `is ...`, `cannot ...`.
     fn fill(&self, file: &Path, row: &mut Row) -> Result<(), &'static str> {
-        let needs = |column: &Column| matches!(column, Column::Text | Column::Point(_));
+        let needs = |column: &Column| matches!(column, Column::Text | Column::Pixel(_));
         let (mut bytes, needed) = (Vec::new(), self.columns.iter().any(needs));
         if needed {
             bytes = read(&self.root.join(file))?;
         }
         if self.columns.iter().any(|column| matches!(column, Column::Text)) {
-            bytes = decode::text(bytes);
+            bytes = decode::normalise_text(bytes);
         }
         let pixels = match self.content {
             Content::Images(shape) if needed => shape.pixels(&bytes)?,
@@ -113,8 +113,8 @@ impl Folder {
             match column {
                 Column::File | Column::Label => {}
                 Column::Text => row.set_text(at, &bytes),
-                Column::Point(point) => {
-                    if let Some(value) = pixels.get(*point) {
+                Column::Pixel(index) => {
+                    if let Some(value) = pixels.get(*index) {
                         row.set_integer(at, i64::from(*value));
                     }
                 }
@@ -144,7 +144,7 @@ impl Table for Folder {
         let Some(file) = self.files.get(self.next) else { return Ok(false) };
         self.next += 1;
         row.start(self.next as u64, self.columns.len());
-        self.name(file, row);
+        self.set_path_cells(file, row);
         if let Err(problem) = self.fill(file, row) {
             row.set_defect(Defect::Malformed(problem));
         }
@@ -156,7 +156,7 @@ impl Table for Folder {
         match self.content {
             Content::Texts => names.push("text".to_owned()),
             Content::Images(shape) => {
-                names.extend((0..shape.values()).map(|point| format!("p{point}")));
+                names.extend((0..shape.value_count()).map(|index| format!("p{index}")));
             }
         }
         Some(names)
@@ -164,14 +164,14 @@ impl Table for Folder {
 }
 
 /// Returns the file name of the record with this 1-based number, or `None` if there is no such folder or record.
-pub(crate) fn name_of(root: &Path, number: u64) -> Option<String> {
+pub(crate) fn record_file_name(root: &Path, number: u64) -> Option<String> {
     let files = Folder::new(root, Content::Texts).ok()?.files;
     let file = files.get(usize::try_from(number).ok()?.checked_sub(1)?)?;
     Some(file.to_string_lossy().into_owned())
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, &'static str> {
-    if fs::metadata(path).is_ok_and(|meta| meta.len() > MAX_FILE) {
+    if fs::metadata(path).is_ok_and(|meta| meta.len() > MAX_FILE_BYTES) {
         return Err("is larger than 64 MiB");
     }
     fs::read(path).map_err(|error| match error.kind() {

@@ -66,7 +66,7 @@ fn texts_that_cannot_be_used_are_named() {
     write(dir.path(), "spam/vast.txt", b"");
     // A sparse file, which uses no disk space.
     let vast = fs::File::options().write(true).open(dir.path().join("spam/vast.txt")).unwrap();
-    vast.set_len(MAX_FILE + 1).unwrap();
+    vast.set_len(MAX_FILE_BYTES + 1).unwrap();
     let bad = bad_files(&mut Folder::new(dir.path(), Content::Texts).unwrap()).unwrap();
     let said: Vec<String> = bad.iter().map(|(name, why)| format!("{name} {why}")).collect();
     assert_eq!(said[0], "ham/empty.txt is empty");
@@ -118,7 +118,7 @@ fn images_are_brought_to_one_size_and_bad_files_cost_themselves() {
     let (data, skipped) = Dataset::read_table_tolerant(&mut table(), &spec, &none).unwrap();
     assert_eq!((data.len(), skipped.malformed), (2, 4));
     // Strict reading reports the unusable files and the reasons.
-    let strict = Dataset::read_table(&mut table(), &spec, &none).unwrap_err().of_file(dir.path());
+    let strict = Dataset::read_table(&mut table(), &spec, &none).unwrap_err().with_file(dir.path());
     let said = strict.to_string();
     assert!(said.starts_with("\"top/c.png\": is damaged or truncated"), "{said}");
     let bad = bad_files(&mut table()).unwrap();

@@ -14,13 +14,13 @@ use std::io::{BufRead, BufReader, Read};
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::error::{DataError, NOT_UTF8};
-use crate::source::decode::Decoded;
+use crate::source::decode::Utf8Reader;
 use crate::source::row::{Cell, Defect, Row};
 use crate::source::{Notes, Table};
 use tributary_value::matching::fold;
 
 /// Maximum line length in bytes.
-const MAX_LINE: u64 = 64 << 20;
+const MAX_LINE_BYTES: u64 = 64 << 20;
 
 /// Longest line whose arrays are kept, bytes. Parsing one takes many times its length in memory.
 const MAX_LINE_WITH_LISTS: usize = 4 << 20;
@@ -29,7 +29,7 @@ const MAX_LINE_WITH_LISTS: usize = 4 << 20;
 const MAX_DEPTH: usize = 16;
 
 /// 2^63, from which a float no longer fits an `i64`.
-const WHOLE: f64 = 9_223_372_036_854_775_808.0;
+const I64_LIMIT: f64 = 9_223_372_036_854_775_808.0;
 
 /// The message for column-oriented JSON, which pandas writes by default.
 const BY_COLUMNS: &str = "one object with whole columns: JSON lines have an object per record, as pandas' \
@@ -37,7 +37,7 @@ const BY_COLUMNS: &str = "one object with whole columns: JSON lines have an obje
 
 /// A table of JSON lines.
 pub struct JsonLines<R> {
-    source: BufReader<Decoded<R>>,
+    source: BufReader<Utf8Reader<R>>,
     columns: Columns,
     text: Vec<u8>,
     line: u64,
@@ -46,18 +46,18 @@ pub struct JsonLines<R> {
 }
 
 /// Maximum number of keys whose column lookup is cached.
-const KNOWN_KEYS: usize = 10_000;
+const MAX_CACHED_KEYS: usize = 10_000;
 
 /// Maps JSON keys to cell positions.
 #[derive(Default)]
 struct Columns {
     width: usize,
     /// The cell positions of each selected column, by exact name.
-    of: HashMap<String, Vec<usize>>,
+    exact: HashMap<String, Vec<usize>>,
     /// The exact name for each folded name, or `None` if two selected names fold to it.
-    alike: HashMap<String, Option<String>>,
+    folded: HashMap<String, Option<String>>,
     /// Cached lookups of keys that are not exact names.
-    known: RefCell<HashMap<String, Option<String>>>,
+    cache: RefCell<HashMap<String, Option<String>>>,
     /// Whether any selected column is nested in an object.
     nested: bool,
     /// Whether the arrays of the current line are kept.
@@ -67,33 +67,33 @@ struct Columns {
 impl Columns {
     /// Returns a key's cell positions, and whether the name matched exactly.
     fn find(&self, key: &str) -> Option<(&Vec<usize>, bool)> {
-        if let Some(places) = self.of.get(key) {
-            return Some((places, true));
+        if let Some(positions) = self.exact.get(key) {
+            return Some((positions, true));
         }
-        let mut known = self.known.borrow_mut();
-        let name = match known.get(key) {
+        let mut cache = self.cache.borrow_mut();
+        let name = match cache.get(key) {
             Some(name) => name.clone(),
             None => {
-                let name = self.alike.get(&fold(key)).cloned().flatten();
-                if known.len() < KNOWN_KEYS {
-                    known.insert(key.to_owned(), name.clone());
+                let name = self.folded.get(&fold(key)).cloned().flatten();
+                if cache.len() < MAX_CACHED_KEYS {
+                    cache.insert(key.to_owned(), name.clone());
                 }
                 name
             }
         };
-        self.of.get(&name?).map(|places| (places, false))
+        self.exact.get(&name?).map(|positions| (positions, false))
     }
 }
 
 impl<R: Read> JsonLines<R> {
     /// Creates a reader that detects the encoding.
     pub fn new(source: R) -> Self {
-        Self::written(source, None)
+        Self::with_encoding(source, None)
     }
 
     /// Like [`JsonLines::new`], with the encoding to use if there is no byte order mark.
-    pub fn written(source: R, encoding: Option<&'static encoding_rs::Encoding>) -> Self {
-        let source = BufReader::with_capacity(1 << 18, Decoded::new(source, encoding));
+    pub fn with_encoding(source: R, encoding: Option<&'static encoding_rs::Encoding>) -> Self {
+        let source = BufReader::with_capacity(1 << 18, Utf8Reader::new(source, encoding));
         let (columns, text) = (Columns::default(), Vec::new());
         Self { source, columns, text, line: 0, by_columns: None }
     }
@@ -110,11 +110,11 @@ impl<R: Read> JsonLines<R> {
     /// skipped.
     fn read_line(&mut self) -> std::io::Result<Option<bool>> {
         self.text.clear();
-        let read = (&mut self.source).take(MAX_LINE).read_until(b'\n', &mut self.text)?;
-        if read as u64 == MAX_LINE && self.text.last() != Some(&b'\n') {
+        let read = (&mut self.source).take(MAX_LINE_BYTES).read_until(b'\n', &mut self.text)?;
+        if read as u64 == MAX_LINE_BYTES && self.text.last() != Some(&b'\n') {
             while self.text.last() != Some(&b'\n') && !self.text.is_empty() {
                 self.text.clear();
-                (&mut self.source).take(MAX_LINE).read_until(b'\n', &mut self.text)?;
+                (&mut self.source).take(MAX_LINE_BYTES).read_until(b'\n', &mut self.text)?;
             }
             return Ok(Some(false));
         }
@@ -140,17 +140,18 @@ impl<R: Read> Table for JsonLines<R> {
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let mut of: HashMap<String, Vec<usize>> = HashMap::new();
+        let mut by_name: HashMap<String, Vec<usize>> = HashMap::new();
         for (at, column) in columns.iter().enumerate() {
-            of.entry(column.trim().to_owned()).or_default().push(at);
+            by_name.entry(column.trim().to_owned()).or_default().push(at);
         }
         let nested = columns.iter().any(|column| column.contains('.'));
-        let mut alike = HashMap::new();
-        for name in of.keys() {
-            let entry = alike.entry(fold(name));
+        let mut folded = HashMap::new();
+        for name in by_name.keys() {
+            let entry = folded.entry(fold(name));
             entry.and_modify(|other| *other = None).or_insert(Some(name.clone()));
         }
-        self.columns = Columns { width: columns.len(), of, alike, nested, ..Columns::default() };
+        self.columns =
+            Columns { width: columns.len(), exact: by_name, folded, nested, ..Columns::default() };
         Ok(())
     }
 
@@ -159,7 +160,8 @@ impl<R: Read> Table for JsonLines<R> {
         let text = self.text.trim_ascii();
         let read = fits
             && (parse(text, self.line, &self.columns, row)
-                || numbers(text).is_some_and(|text| parse(&text, self.line, &self.columns, row)));
+                || replace_non_finite(text)
+                    .is_some_and(|text| parse(&text, self.line, &self.columns, row)));
         if !read {
             row.start(self.line, self.columns.width);
             row.set_defect(Defect::Malformed(match text {
@@ -185,11 +187,11 @@ impl<R: Read> Table for JsonLines<R> {
             };
         };
         let text = self.text.trim_ascii();
-        self.by_columns = Some(self.by_columns.is_none() && texts::are_columns(text));
+        self.by_columns = Some(self.by_columns.is_none() && texts::is_column_oriented(text));
         // The retry for `NaN` and `Infinity` reports some texts twice, but a survey counts each key once per row.
         let read = fits
             && (texts::visit(text, found)
-                || numbers(text).is_some_and(|text| texts::visit(&text, found)));
+                || replace_non_finite(text).is_some_and(|text| texts::visit(&text, found)));
         Ok(Some(read))
     }
 
@@ -216,7 +218,7 @@ fn parse(text: &[u8], line: u64, columns: &Columns, row: &mut Row) -> bool {
 }
 
 /// Rewrites `NaN` and `Infinity`, which Python and others emit, as valid JSON. Returns `None` if the line has neither.
-fn numbers(text: &[u8]) -> Option<Vec<u8>> {
+fn replace_non_finite(text: &[u8]) -> Option<Vec<u8>> {
     const WORDS: [(&[u8], &[u8]); 3] =
         [(b"-Infinity", b"\"-inf\""), (b"Infinity", b"\"inf\""), (b"NaN", b"null")];
     let (mut out, mut rest, mut in_text, mut found) = (Vec::new(), text, false, false);
@@ -280,29 +282,29 @@ impl<'de> Visitor<'de> for Object<'_> {
             };
             let found = self.columns.find(name);
             let same = |(other, _): &&mut (&Vec<usize>, bool)| {
-                found.is_some_and(|(places, _)| std::ptr::eq(*other, places))
+                found.is_some_and(|(positions, _)| std::ptr::eq(*other, positions))
             };
             let exact = found.is_some_and(|(_, exact)| exact);
-            let mut places = found.map(|(places, _)| places);
+            let mut positions = found.map(|(positions, _)| positions);
             match seen.iter_mut().find(same) {
                 // Two keys for one column are ambiguous unless exactly one of them is the exact name.
                 Some((_, true)) if exact => return Err(de::Error::custom("duplicate key")),
                 Some((_, false)) if !exact => return Err(de::Error::custom("duplicate key")),
-                Some((_, true)) => places = None,
+                Some((_, true)) => positions = None,
                 Some(other) => {
                     other.1 = true;
                     other.0.iter().for_each(|at| self.row.set_cell(*at, Cell::Missing));
                 }
                 None => seen.extend(found),
             }
-            if places.is_none() && !self.columns.nested {
+            if positions.is_none() && !self.columns.nested {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             }
             map.next_value_seed(Value {
                 columns: self.columns,
                 row: &mut *self.row,
-                places: places.map_or(&[], Vec::as_slice),
+                positions: positions.map_or(&[], Vec::as_slice),
                 name,
                 depth: self.depth,
             })?;
@@ -315,7 +317,7 @@ impl<'de> Visitor<'de> for Object<'_> {
 struct Value<'a> {
     columns: &'a Columns,
     row: &'a mut Row,
-    places: &'a [usize],
+    positions: &'a [usize],
     name: &'a str,
     depth: usize,
 }
@@ -341,21 +343,21 @@ impl<'de> Visitor<'de> for Value<'_> {
 
     fn visit_bool<E>(self, value: bool) -> Result<(), E> {
         let text: &[u8] = if value { b"true" } else { b"false" };
-        self.places.iter().for_each(|at| self.row.set_text(*at, text));
+        self.positions.iter().for_each(|at| self.row.set_text(*at, text));
         Ok(())
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<(), E> {
-        self.places.iter().for_each(|at| self.row.set_integer(*at, value));
+        self.positions.iter().for_each(|at| self.row.set_integer(*at, value));
         Ok(())
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<(), E> {
         match i64::try_from(value) {
-            Ok(value) => self.places.iter().for_each(|at| self.row.set_integer(*at, value)),
+            Ok(value) => self.positions.iter().for_each(|at| self.row.set_integer(*at, value)),
             Err(_) => {
                 let text = value.to_string();
-                self.places.iter().for_each(|at| self.row.set_text(*at, text.as_bytes()));
+                self.positions.iter().for_each(|at| self.row.set_text(*at, text.as_bytes()));
             }
         }
         Ok(())
@@ -365,8 +367,8 @@ impl<'de> Visitor<'de> for Value<'_> {
         // One missing value makes exporters write a whole column as floats. `7.0` is therefore read as the integer 7,
         // so that it identifies the same person. Larger values are rounded like all others in the column, and remain
         // valid identifiers.
-        let is_whole = value.fract() == 0.0 && value.abs() < WHOLE;
-        self.places.iter().for_each(|at| match is_whole {
+        let is_whole = value.fract() == 0.0 && value.abs() < I64_LIMIT;
+        self.positions.iter().for_each(|at| match is_whole {
             true => self.row.set_integer(*at, value as i64),
             false => self.row.set_real(*at, value),
         });
@@ -374,7 +376,7 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        self.places.iter().for_each(|at| self.row.set_text(*at, text.as_bytes()));
+        self.positions.iter().for_each(|at| self.row.set_text(*at, text.as_bytes()));
         Ok(())
     }
 
@@ -387,7 +389,7 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        if self.places.is_empty() || !self.columns.keeps_lists.get() {
+        if self.positions.is_empty() || !self.columns.keeps_lists.get() {
             while seq.next_element::<IgnoredAny>()?.is_some() {}
             return Ok(());
         }
@@ -396,7 +398,7 @@ impl<'de> Visitor<'de> for Value<'_> {
             items.push(item);
         }
         let json = serde_json::Value::Array(items).to_string();
-        self.places.iter().for_each(|at| self.row.set_list(*at, json.as_bytes()));
+        self.positions.iter().for_each(|at| self.row.set_list(*at, json.as_bytes()));
         Ok(())
     }
 }

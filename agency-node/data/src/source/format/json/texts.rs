@@ -10,13 +10,13 @@ use super::MAX_DEPTH;
 /// Calls `found` with each column name and trimmed text. Returns `false` if the line is not a valid JSON object.
 pub(super) fn visit(line: &[u8], found: &mut dyn FnMut(&str, &[u8])) -> bool {
     let mut reader = serde_json::Deserializer::from_slice(line);
-    let whole = Texts { column: "", depth: 0, found };
+    let whole = TextVisitor { column: "", depth: 0, found };
     whole.deserialize(&mut reader).and_then(|()| reader.end()).is_ok()
 }
 
 /// Returns whether a line is an object whose values are all objects or arrays. A single record would have at least one
 /// scalar.
-pub(super) fn are_columns(line: &[u8]) -> bool {
+pub(super) fn is_column_oriented(line: &[u8]) -> bool {
     let (mut depth, mut in_text, mut columns) = (0_u32, false, 0_u32);
     // Whether a value of the outer object comes next.
     let mut value = false;
@@ -41,13 +41,13 @@ pub(super) fn are_columns(line: &[u8]) -> bool {
 }
 
 /// A visitor for the line's object, a cell, or a nested object.
-struct Texts<'a> {
+struct TextVisitor<'a> {
     column: &'a str,
     depth: usize,
     found: &'a mut dyn FnMut(&str, &[u8]),
 }
 
-impl<'de> DeserializeSeed<'de> for Texts<'_> {
+impl<'de> DeserializeSeed<'de> for TextVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
@@ -58,7 +58,7 @@ impl<'de> DeserializeSeed<'de> for Texts<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Texts<'_> {
+impl<'de> Visitor<'de> for TextVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -105,7 +105,11 @@ impl<'de> Visitor<'de> for Texts<'_> {
                 "" => key.trim().to_owned(),
                 prefix => format!("{prefix}.{}", key.trim()),
             };
-            map.next_value_seed(Texts { column: &column, depth: depth + 1, found: &mut *found })?;
+            map.next_value_seed(TextVisitor {
+                column: &column,
+                depth: depth + 1,
+                found: &mut *found,
+            })?;
         }
         Ok(())
     }
@@ -122,7 +126,7 @@ mod tests {
 
     #[test]
     fn columns_are_told_from_a_record() {
-        let of = |line: &str| are_columns(line.as_bytes());
+        let of = |line: &str| is_column_oriented(line.as_bytes());
         assert!(of(r#"{"a": {"0": 1, "1": "x"}, "b\"{": {"0": null}}"#));
         assert!(of(r#"{"columns": ["a"], "data": [[1], [2]]}"#));
         for record in [

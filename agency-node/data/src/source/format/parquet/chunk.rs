@@ -12,9 +12,9 @@ use ::parquet::column::reader::{ColumnReader, get_column_reader};
 use ::parquet::errors::{ParquetError, Result};
 use ::parquet::schema::types::{ColumnDescPtr, ColumnDescriptor};
 
-use super::runs::Referring;
+use super::runs::IndexPage;
 use super::values::Values;
-use crate::source::batch::Coded;
+use crate::source::batch::EncodedColumn;
 use crate::source::dictionary::{Dictionary, MISSING};
 use crate::source::row::Row;
 
@@ -24,12 +24,12 @@ pub(super) struct Chunk {
     column: ColumnDescPtr,
     /// The undecoded rows of the current page. `index_page` holds that page if it is dictionary-encoded.
     left: usize,
-    referring: Option<Referring>,
+    index_page: Option<IndexPage>,
     decoder: Decoder,
     /// The values of the file's dictionary. `dictionary_codes` has the code of each value used so far, and [`MISSING`]
     /// for the others.
-    listed: Values,
-    listed_codes: Vec<u32>,
+    dictionary_values: Values,
+    dictionary_codes: Vec<u32>,
     /// The definition levels of the current rows. `present` has the codes of the non-null ones.
     levels: Vec<i16>,
     present: Vec<u32>,
@@ -43,7 +43,7 @@ struct Decoder {
 }
 
 /// The queue of pages that feeds the library's reader.
-struct Handed(Receiver<Page>);
+struct PageQueue(Receiver<Page>);
 
 impl Chunk {
     /// Creates a reader that is positioned before the first page.
@@ -51,10 +51,10 @@ impl Chunk {
         Self {
             pages,
             left: 0,
-            referring: None,
+            index_page: None,
             decoder: Decoder::new(&column, column.max_def_level()),
-            listed: Values::of(column.physical_type()),
-            listed_codes: Vec::new(),
+            dictionary_values: Values::new(column.physical_type()),
+            dictionary_codes: Vec::new(),
             levels: Vec::new(),
             present: Vec::new(),
             column,
@@ -65,22 +65,23 @@ impl Chunk {
     pub(super) fn read(
         &mut self,
         wanted: usize,
-        (dictionary, column): (&mut Dictionary, &mut Coded),
+        (dictionary, column): (&mut Dictionary, &mut EncodedColumn),
         put: impl Fn(&Values, usize, (&mut Row, usize)),
     ) -> Result<()> {
-        if column.known == 0 {
-            self.listed_codes.fill(MISSING);
+        if column.known_codes == 0 {
+            self.dictionary_codes.fill(MISSING);
         }
-        let Coded { codes, fresh, .. } = column;
+        let EncodedColumn { codes, new_cells: fresh, .. } = column;
         while codes.len() < wanted && (self.left > 0 || self.next_page()?) {
             let rows = self.left.min(wanted - codes.len());
-            if let Some(page) = &mut self.referring {
-                let (listed, known) = (&self.listed, self.listed_codes.as_mut_slice());
-                let read = page.read(rows, (&mut self.levels, &mut self.present), |place| {
-                    let (place, code) = (place as usize, known.get_mut(place as usize)?);
+            if let Some(page) = &mut self.index_page {
+                let (listed, known) =
+                    (&self.dictionary_values, self.dictionary_codes.as_mut_slice());
+                let read = page.read(rows, (&mut self.levels, &mut self.present), |index| {
+                    let (index, code) = (index as usize, known.get_mut(index as usize)?);
                     if *code == MISSING {
                         let found = |found| *code = found;
-                        listed.codes(place..place + 1, (dictionary, fresh), &put, found);
+                        listed.codes(index..index + 1, (dictionary, fresh), &put, found);
                     }
                     Some(*code)
                 });
@@ -112,14 +113,14 @@ impl Chunk {
     fn next_page(&mut self) -> Result<bool> {
         while let Some(page) = self.pages.get_next_page()? {
             if page.is_dictionary_page() {
-                self.list(page)?;
+                self.read_dictionary(page)?;
                 continue;
             }
             self.left = page.num_values() as usize;
-            self.referring = Referring::of(&page, self.column.max_def_level())
-                .filter(|_| !self.listed_codes.is_empty());
-            if self.referring.is_none() {
-                self.decoder.hand(page);
+            self.index_page = IndexPage::from_page(&page, self.column.max_def_level())
+                .filter(|_| !self.dictionary_codes.is_empty());
+            if self.index_page.is_none() {
+                self.decoder.push_page(page);
             }
             return Ok(self.left > 0);
         }
@@ -127,14 +128,14 @@ impl Chunk {
     }
 
     /// Reads a dictionary, which is written like a plain page of a column without missing cells.
-    fn list(&mut self, page: Page) -> Result<()> {
+    fn read_dictionary(&mut self, page: Page) -> Result<()> {
         // With no data page queued this reads no row, but makes the library validate the dictionary as in row-wise
         // reading.
-        self.decoder.hand(page.clone());
+        self.decoder.push_page(page.clone());
         self.decoder.read(1, &mut self.levels)?;
         let num_values = page.num_values();
         let mut decoder = Decoder::new(&self.column, 0);
-        decoder.hand(Page::DataPage {
+        decoder.push_page(Page::DataPage {
             buf: page.buffer().clone(),
             num_values,
             encoding: Encoding::PLAIN,
@@ -143,8 +144,8 @@ impl Chunk {
             statistics: None,
         });
         decoder.read(num_values as usize, &mut self.levels)?;
-        self.listed = decoder.values;
-        self.listed_codes = vec![MISSING; self.listed.len()];
+        self.dictionary_values = decoder.values;
+        self.dictionary_codes = vec![MISSING; self.dictionary_values.len()];
         Ok(())
     }
 }
@@ -152,14 +153,14 @@ impl Chunk {
 impl Decoder {
     /// Creates a decoder that treats `level` as the column's maximum definition level.
     fn new(column: &ColumnDescriptor, level: i16) -> Self {
-        let (of, path) = (column.self_type_ptr(), column.path().clone());
-        let column = Arc::new(ColumnDescriptor::new(of, level, 0, path));
-        let (pages, handed) = channel();
-        let values = Values::of(column.physical_type());
-        Self { pages, reader: get_column_reader(column, Box::new(Handed(handed))), values }
+        let (column_type, path) = (column.self_type_ptr(), column.path().clone());
+        let column = Arc::new(ColumnDescriptor::new(column_type, level, 0, path));
+        let (pages, receiver) = channel();
+        let values = Values::new(column.physical_type());
+        Self { pages, reader: get_column_reader(column, Box::new(PageQueue(receiver))), values }
     }
 
-    fn hand(&self, page: Page) {
+    fn push_page(&self, page: Page) {
         // Sending cannot fail, because the receiving reader lives as long as `self`.
         _ = self.pages.send(page);
     }
@@ -170,7 +171,7 @@ impl Decoder {
     }
 }
 
-impl Iterator for Handed {
+impl Iterator for PageQueue {
     type Item = Result<Page>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -178,22 +179,22 @@ impl Iterator for Handed {
     }
 }
 
-impl PageReader for Handed {
+impl PageReader for PageQueue {
     fn get_next_page(&mut self) -> Result<Option<Page>> {
         Ok(self.0.try_recv().ok())
     }
 
     fn peek_next_page(&mut self) -> Result<Option<PageMetadata>> {
-        Err(in_order())
+        Err(sequential_only_error())
     }
 
     fn skip_next_page(&mut self) -> Result<()> {
-        Err(in_order())
+        Err(sequential_only_error())
     }
 }
 
 /// Returns the error for peeking at or skipping pages, which never happens: only list readers look ahead, and no row is
 /// skipped.
-fn in_order() -> ParquetError {
+fn sequential_only_error() -> ParquetError {
     ParquetError::General("pages must be read sequentially".into())
 }

@@ -20,9 +20,9 @@ use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 
 use self::chunk::Chunk;
 pub use self::parts::{ParquetFolder, parquet_parts};
-use self::values::{Holds, Kind, Values};
+use self::values::{ColumnClass, Kind, Values};
 use crate::error::DataError;
-use crate::source::batch::{BATCH, Batch};
+use crate::source::batch::{Batch, MAX_BATCH_ROWS};
 use crate::source::column_format::ColumnFormat;
 use crate::source::dictionary::Dictionary;
 use crate::source::names::Names;
@@ -35,7 +35,7 @@ pub struct ParquetTable {
     columns: Vec<Column>,
     /// The column readers of the open row group for row-wise reading. `batch_chunks` has those for batches.
     chunks: Vec<ColumnReader>,
-    coded: Vec<Chunk>,
+    batch_chunks: Vec<Chunk>,
     dictionaries: Vec<Dictionary>,
     /// The index of the next row group. `left` counts the undecoded rows of the open one.
     group: usize,
@@ -46,7 +46,7 @@ pub struct ParquetTable {
     row: u64,
     zone: Zone,
     /// The column types that were stored at registration.
-    known: ColumnTypes,
+    stored_types: ColumnTypes,
 }
 
 /// A selected column.
@@ -83,7 +83,7 @@ impl Column {
         values.put(at, self.kind, (&mut *row, cell), zone);
         match &self.conversion {
             None => {}
-            Some(Conversion::ToDates(format)) => format.apply_in(row, cell, zone),
+            Some(Conversion::ToDates(format)) => format.apply_in_zone(row, cell, zone),
             Some(Conversion::ToWhole) => {
                 if let Cell::Real(number) = row.cell(cell)
                     && number.fract() == 0.0
@@ -102,15 +102,15 @@ impl ParquetTable {
     /// # Errors
     /// [`DataError::Malformed`] if the file is not Parquet.
     pub fn new(file: File) -> Result<Self, DataError> {
-        let reader = guarded(|| SerializedFileReader::new(file))?;
+        let reader = catch_decoder_panic(|| SerializedFileReader::new(file))?;
         let (columns, chunks, coded, dictionaries) = Default::default();
-        let (zone, known) = (Zone::default(), ColumnTypes::default());
+        let (zone, stored_types) = (Zone::default(), ColumnTypes::default());
         let (group, left, batch, at, row) = (0, 0, 0, 0, 0);
         Ok(Self {
             reader,
             columns,
             chunks,
-            coded,
+            batch_chunks: coded,
             dictionaries,
             group,
             left,
@@ -118,7 +118,7 @@ impl ParquetTable {
             at,
             row,
             zone,
-            known,
+            stored_types,
         })
     }
 
@@ -128,52 +128,55 @@ impl ParquetTable {
     }
 
     /// Sets the column types that were stored at registration.
-    pub fn registered_as(self, known: ColumnTypes) -> Self {
-        Self { known, ..self }
+    pub fn with_stored_types(self, stored_types: ColumnTypes) -> Self {
+        Self { stored_types, ..self }
     }
 
-    fn leaves(&self) -> Vec<String> {
+    fn leaf_names(&self) -> Vec<String> {
         let schema = self.reader.metadata().file_metadata().schema_descr();
         schema.columns().iter().map(|column| column.path().string()).collect()
     }
 
     /// Removes the columns that this file lacks or cannot read as cells, such as lists. Returns for each original
     /// column whether it was kept.
-    fn keep_given(&self, columns: &mut Vec<String>) -> Vec<bool> {
-        let leaves = self.leaves();
-        let leaves = Names::of(leaves.iter().map(String::as_bytes));
+    fn retain_available(&self, columns: &mut Vec<String>) -> Vec<bool> {
+        let leaves = self.leaf_names();
+        let leaves = Names::new(leaves.iter().map(String::as_bytes));
         let schema = self.reader.metadata().file_metadata().schema_descr();
-        let is_given = |column: &String| match leaves.find(column) {
-            Ok(place) => Holds::of(&schema.column(place)) != Holds::Others,
+        let is_available = |column: &String| match leaves.find(column) {
+            Ok(place) => {
+                ColumnClass::from_descriptor(&schema.column(place)) != ColumnClass::Unsupported
+            }
             // An ambiguous name is reported when the column is selected.
             Err(error) => !matches!(error, DataError::MissingColumn { .. }),
         };
-        let given: Vec<bool> = columns.iter().map(is_given).collect();
-        let mut kept = given.iter();
-        columns.retain(|_| kept.next().is_some_and(|given| *given));
-        given
+        let available: Vec<bool> = columns.iter().map(is_available).collect();
+        let mut kept = available.iter();
+        columns.retain(|_| kept.next().is_some_and(|available| *available));
+        available
     }
 
     fn column(&self, name: &str, leaves: &Names<'_>) -> Result<Column, DataError> {
         let column = || name.to_owned();
         let leaf = leaves.find(name)?;
         let groups = self.reader.metadata().row_groups();
-        if let Some(found) =
-            groups.iter().find_map(|group| unreadable(group.column(leaf).compression()))
+        if let Some(found) = groups
+            .iter()
+            .find_map(|group| unsupported_compression(group.column(leaf).compression()))
         {
             return Err(DataError::ColumnType { column: column(), found });
         }
         let descriptor = self.reader.metadata().file_metadata().schema_descr().column(leaf);
-        let kind = Kind::of(&descriptor)
+        let kind = Kind::from_descriptor(&descriptor)
             .map_err(|found| DataError::ColumnType { column: column(), found })?;
-        let values = Values::of(descriptor.physical_type());
+        let values = Values::new(descriptor.physical_type());
         let max_level = descriptor.max_def_level();
-        let stored = self.known.of(&descriptor.path().string());
-        let conversion = match (stored, Holds::of(&descriptor)) {
-            (Some(ColumnType::Whole), Holds::Cells(Some(ColumnType::Numbers))) => {
+        let stored = self.stored_types.get(&descriptor.path().string());
+        let conversion = match (stored, ColumnClass::from_descriptor(&descriptor)) {
+            (Some(ColumnType::Whole), ColumnClass::Cells(Some(ColumnType::Numbers))) => {
                 Some(Conversion::ToWhole)
             }
-            (Some(ColumnType::Dates), Holds::Cells(Some(ColumnType::Whole))) => {
+            (Some(ColumnType::Dates), ColumnClass::Cells(Some(ColumnType::Whole))) => {
                 let date = Some("YYYYMMDD".to_owned());
                 Some(Conversion::ToDates(ColumnFormat { date, ..ColumnFormat::default() }))
             }
@@ -190,7 +193,7 @@ impl ParquetTable {
     ) -> Result<Option<Vec<T>>, DataError> {
         let mut chunks = None;
         while self.left == 0 && self.group < self.reader.num_row_groups() {
-            (self.left, chunks) = guarded(|| {
+            (self.left, chunks) = catch_decoder_panic(|| {
                 let group = self.reader.get_row_group(self.group)?;
                 let open = |column: &Column| open(group.as_ref(), column.leaf);
                 let chunks = self.columns.iter().map(open).collect::<Result<_, _>>()?;
@@ -206,7 +209,7 @@ impl ParquetTable {
         if let Some(chunks) = self.next_group(|group, leaf| group.get_column_reader(leaf))? {
             self.chunks = chunks;
         }
-        let wanted = self.left.min(BATCH);
+        let wanted = self.left.min(MAX_BATCH_ROWS);
         if wanted == 0 {
             return Ok(false);
         }
@@ -214,7 +217,7 @@ impl ParquetTable {
             column.levels.clear();
             column.next_value = 0;
             let Column { values, levels, .. } = column;
-            check_length(guarded(|| values.read(chunk, wanted, levels))?, wanted)?;
+            check_length(catch_decoder_panic(|| values.read(chunk, wanted, levels))?, wanted)?;
         }
         (self.batch, self.at) = (wanted, 0);
         self.left -= wanted;
@@ -228,8 +231,8 @@ impl Table for ParquetTable {
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let leaves = self.leaves();
-        let leaves = Names::of(leaves.iter().map(String::as_bytes));
+        let leaves = self.leaf_names();
+        let leaves = Names::new(leaves.iter().map(String::as_bytes));
         let found: Result<Vec<_>, _> = columns.iter().map(|c| self.column(c, &leaves)).collect();
         self.columns = found?;
         Ok(())
@@ -259,9 +262,9 @@ impl Table for ParquetTable {
             Ok(Chunk::new(column, group.get_column_page_reader(leaf)?))
         };
         if let Some(chunks) = self.next_group(open)? {
-            self.coded = chunks;
+            self.batch_chunks = chunks;
         }
-        let (wanted, width) = (self.left.min(BATCH), self.columns.len());
+        let (wanted, width) = (self.left.min(MAX_BATCH_ROWS), self.columns.len());
         if wanted == 0 {
             return Ok(false);
         }
@@ -269,13 +272,13 @@ impl Table for ParquetTable {
         self.dictionaries.resize_with(width, || Dictionary::new(width));
         let coded = self.dictionaries.iter_mut().zip(&mut batch.columns);
         for ((column, chunk), (dictionary, coded)) in
-            self.columns.iter().zip(&mut self.coded).zip(coded)
+            self.columns.iter().zip(&mut self.batch_chunks).zip(coded)
         {
             dictionary.start(coded, false);
             let put = |values: &Values, at, cell: (&mut Row, usize)| {
                 column.put((values, at), cell, &self.zone)
             };
-            guarded(|| chunk.read(wanted, (dictionary, coded), put))?;
+            catch_decoder_panic(|| chunk.read(wanted, (dictionary, coded), put))?;
             check_length(coded.codes.len(), wanted)?;
         }
         batch.rows = wanted;
@@ -284,16 +287,20 @@ impl Table for ParquetTable {
     }
 
     fn names(&self) -> Option<Vec<String>> {
-        Some(self.leaves())
+        Some(self.leaf_names())
     }
 
     fn notes(&self) -> Notes {
-        let leaves = self.leaves();
+        let leaves = self.leaf_names();
         let instants = self.columns.iter().filter(|column| column.is_instant());
         let instants = instants.filter_map(|column| leaves.get(column.leaf).cloned()).collect();
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let types = self.columns.iter().filter_map(|column| {
-            let Holds::Cells(found) = Holds::of(&schema.column(column.leaf)) else { return None };
+            let ColumnClass::Cells(found) =
+                ColumnClass::from_descriptor(&schema.column(column.leaf))
+            else {
+                return None;
+            };
             Some((leaves.get(column.leaf)?.clone(), found?))
         });
         Notes { instants, types: types.collect(), ..Notes::default() }
@@ -313,19 +320,19 @@ fn check_length(read: usize, wanted: usize) -> Result<(), DataError> {
 fn open_part(path: &Path) -> Result<ParquetTable, DataError> {
     let file =
         File::open(path).map_err(|source| DataError::Io { path: path.to_owned(), source })?;
-    ParquetTable::new(file).map_err(|error| of_part(error, path))
+    ParquetTable::new(file).map_err(|error| with_part_path(error, path))
 }
 
 /// Adds the path of a folder's file to an error.
-fn of_part(error: DataError, path: &Path) -> DataError {
+fn with_part_path(error: DataError, path: &Path) -> DataError {
     match error {
-        error @ DataError::Io { .. } => error.of_file(path),
+        error @ DataError::Io { .. } => error.with_file(path),
         error => DataError::Malformed(format!("{}: {error}", path.display())),
     }
 }
 
 /// Returns the error message for an unsupported compression codec.
-fn unreadable(compression: Compression) -> Option<String> {
+fn unsupported_compression(compression: Compression) -> Option<String> {
     let name = match compression {
         Compression::BROTLI(_) => "Brotli",
         Compression::LZO => "LZO",
@@ -338,7 +345,7 @@ fn unreadable(compression: Compression) -> Option<String> {
 
 /// Runs a step of the decoder. The library returns errors for most damage and panics over some
 /// (negative offsets in the metadata); neither may stop a node.
-fn guarded<T>(step: impl FnOnce() -> Result<T, ParquetError>) -> Result<T, DataError> {
+fn catch_decoder_panic<T>(step: impl FnOnce() -> Result<T, ParquetError>) -> Result<T, DataError> {
     let text = match catch_unwind(AssertUnwindSafe(step)) {
         Ok(Ok(value)) => return Ok(value),
         Ok(Err(error)) => error.to_string(),

@@ -10,21 +10,21 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use super::schema::Common;
-use super::{ParquetTable, of_part, open_part};
+use super::schema::MergedSchema;
+use super::{ParquetTable, open_part, with_part_path};
 use crate::error::DataError;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
-use crate::source::{Batch, ColumnTypes, Notes, Reading, Structure, Table, Zone};
+use crate::source::{Batch, ColumnTypes, Notes, ReadOptions, Structure, Table, Zone};
 
 /// The file name extensions of Parquet files.
-const ENDINGS: [&str; 3] = ["parquet", "pq", "parq"];
+const EXTENSIONS: [&str; 3] = ["parquet", "pq", "parq"];
 
 /// Maximum number of partition columns.
 const MAX_DEPTH: usize = 16;
 
 /// The partition name for a null value.
-const NO_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
+const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The defect of the row that stands for a damaged file, or for the rest of one.
 const DAMAGED: &str = "a Parquet file of the folder cannot be read, so its rows are skipped";
@@ -34,7 +34,7 @@ const DAMAGED: &str = "a Parquet file of the folder cannot be read, so its rows 
 struct Part {
     path: PathBuf,
     /// The column name and value of each partition folder. An empty value is missing.
-    named: Vec<(String, String)>,
+    partitions: Vec<(String, String)>,
 }
 
 /// A table that consists of the Parquet files in a folder.
@@ -42,7 +42,7 @@ pub struct ParquetFolder {
     folder: PathBuf,
     parts: std::vec::IntoIter<Part>,
     /// The merged schema of the files; `None` for a registered dataset.
-    common: Option<Common>,
+    common: Option<MergedSchema>,
     /// The files' columns, followed by the partition columns.
     columns: Vec<String>,
     /// Whether a column outside `columns` reads as missing, as in JSON lines, instead of being an error. This applies
@@ -50,12 +50,12 @@ pub struct ParquetFolder {
     accepts_any_column: bool,
     zone: Zone,
     /// The column types that were stored at registration.
-    known: ColumnTypes,
+    stored_types: ColumnTypes,
     selected: Vec<String>,
     /// The file that is being read.
     open: Option<(ParquetTable, Part)>,
     /// For each selected column, whether the open file provides it.
-    given: Vec<bool>,
+    available: Vec<bool>,
     rows: u64,
     instants: Vec<String>,
     inner: Row,
@@ -64,7 +64,7 @@ pub struct ParquetFolder {
 
 /// The contents of a folder.
 #[derive(Default)]
-struct Found {
+struct FolderListing {
     parts: Vec<Part>,
     /// Sub-folders that are not partitions.
     others: Vec<PathBuf>,
@@ -72,13 +72,17 @@ struct Found {
 
 /// The files of a table that is a folder of Parquet files, by name; none for any other path.
 pub fn parquet_parts(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Found::default();
+    let mut found = FolderListing::default();
     // Listing errors are reported when the table is opened.
-    _ = find(folder, &[], &mut found);
+    _ = list_parts(folder, &[], &mut found);
     found.parts.into_iter().map(|part| part.path).collect()
 }
 
-fn find(folder: &Path, named: &[(String, String)], found: &mut Found) -> Result<(), DataError> {
+fn list_parts(
+    folder: &Path,
+    named: &[(String, String)],
+    found: &mut FolderListing,
+) -> Result<(), DataError> {
     let of_folder = |source| DataError::Io { path: folder.to_owned(), source };
     let entries: Result<Vec<_>, _> = std::fs::read_dir(folder).map_err(of_folder)?.collect();
     let mut entries = entries.map_err(of_folder)?;
@@ -92,13 +96,13 @@ fn find(folder: &Path, named: &[(String, String)], found: &mut Found) -> Result<
         }
         match name.split_once('=').filter(|_| kind.is_dir()) {
             Some((column, value)) if named.len() < MAX_DEPTH => {
-                let value = if value == NO_VALUE { String::new() } else { unescaped(value) };
+                let value = if value == NULL_PARTITION { String::new() } else { unescaped(value) };
                 let mut named = named.to_vec();
                 named.push((unescaped(column), value));
-                find(&path, &named, found)?;
+                list_parts(&path, &named, found)?;
             }
             _ if kind.is_dir() => found.others.push(path),
-            _ if is_parquet(&path) => found.parts.push(Part { path, named: named.to_vec() }),
+            _ if is_parquet(&path) => found.parts.push(Part { path, partitions: named.to_vec() }),
             _ => {}
         }
     }
@@ -107,7 +111,7 @@ fn find(folder: &Path, named: &[(String, String)], found: &mut Found) -> Result<
 
 fn is_parquet(path: &Path) -> bool {
     let ending = path.extension().and_then(|ending| ending.to_str()).unwrap_or_default();
-    ENDINGS.iter().any(|known| known.eq_ignore_ascii_case(ending))
+    EXTENSIONS.iter().any(|known| known.eq_ignore_ascii_case(ending))
 }
 
 /// Decodes the percent escapes of a folder name: `%3A` is a colon.
@@ -129,9 +133,9 @@ impl ParquetFolder {
     /// # Errors
     /// [`DataError::Empty`] without a Parquet file, and [`DataError::Malformed`] if the check finds an invalid file, or
     /// no column in common.
-    pub fn new(folder: &Path, reading: &Reading) -> Result<Self, DataError> {
-        let mut found = Found::default();
-        find(folder, &[], &mut found)?;
+    pub fn new(folder: &Path, reading: &ReadOptions) -> Result<Self, DataError> {
+        let mut found = FolderListing::default();
+        list_parts(folder, &[], &mut found)?;
         let first = found.parts.first().ok_or(DataError::Empty)?;
         let common = (!reading.is_registered).then(|| found.check(folder, first)).transpose()?;
         let columns = match (&reading.folder_columns, &common) {
@@ -140,7 +144,7 @@ impl ParquetFolder {
             (None, None) => {
                 let tables = found.parts.iter().filter_map(|part| open_part(&part.path).ok());
                 let of_folders = found.parts.iter().flat_map(Part::names);
-                distinct(tables.flat_map(|table| table.leaves()).chain(of_folders))
+                distinct(tables.flat_map(|table| table.leaf_names()).chain(of_folders))
             }
         };
         Ok(Self {
@@ -150,10 +154,10 @@ impl ParquetFolder {
             columns,
             accepts_any_column: reading.is_registered && reading.folder_columns.is_none(),
             zone: reading.zone.clone(),
-            known: reading.types.clone(),
+            stored_types: reading.types.clone(),
             selected: Vec::new(),
             open: None,
-            given: Vec::new(),
+            available: Vec::new(),
             rows: 0,
             instants: Vec::new(),
             inner: Row::default(),
@@ -164,10 +168,11 @@ impl ParquetFolder {
     /// Opens a file with the selected columns that it has, and returns which those are.
     fn open_file(&self, part: &Part) -> Result<(ParquetTable, Vec<bool>), DataError> {
         let table = open_part(&part.path)?.in_zone(self.zone.clone());
-        let (mut table, mut own) = (table.registered_as(self.known.clone()), self.selected.clone());
-        let given = table.keep_given(&mut own);
-        table.select(&own).map_err(|error| of_part(error, &part.path))?;
-        Ok((table, given))
+        let (mut table, mut own) =
+            (table.with_stored_types(self.stored_types.clone()), self.selected.clone());
+        let available = table.retain_available(&mut own);
+        table.select(&own).map_err(|error| with_part_path(error, &part.path))?;
+        Ok((table, available))
     }
 
     /// Calls `read` on the open file, and on the next ones until it finds rows; `false` after the last file. If no file is
@@ -181,16 +186,16 @@ impl ParquetFolder {
                 match read(table, &mut self.inner, &mut self.inner_batch) {
                     Ok(true) => return Ok(true),
                     Ok(false) => self.open = None,
-                    Err(error) => break of_part(error, &part.path),
+                    Err(error) => break with_part_path(error, &part.path),
                 }
             }
             let Some(part) = self.parts.next() else { return Ok(false) };
-            let (table, given) = match self.open_file(&part) {
+            let (table, available) = match self.open_file(&part) {
                 Ok(opened) => opened,
                 Err(error) => break error,
             };
             self.instants = distinct(self.instants.drain(..).chain(table.notes().instants));
-            (self.open, self.given) = (Some((table, part)), given);
+            (self.open, self.available) = (Some((table, part)), available);
         };
         // An I/O error does not depend on a file's content, so it is always reported.
         if self.common.is_some() || matches!(error, DataError::Io { .. }) {
@@ -207,9 +212,9 @@ fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
     names.filter(|name| seen.insert(name.clone())).collect()
 }
 
-impl Found {
+impl FolderListing {
     /// Checks that the files form one table, and reads their schemas.
-    fn check(&self, folder: &Path, first: &Part) -> Result<Common, DataError> {
+    fn check(&self, folder: &Path, first: &Part) -> Result<MergedSchema, DataError> {
         if let Some(other) = self.others.iter().find(|other| !parquet_parts(other).is_empty()) {
             return Err(DataError::Malformed(format!(
                 "{} also contains Parquet files: a table's subfolders must be named after a column, as in year=2024. \
@@ -225,18 +230,18 @@ impl Found {
             )));
         }
         let files: Vec<&Path> = self.parts.iter().map(|part| part.path.as_path()).collect();
-        Common::of(folder, &files)
+        MergedSchema::from_files(folder, &files)
     }
 }
 
 impl Table for ParquetFolder {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let names = Names::of(self.columns.iter().map(String::as_bytes));
+        let names = Names::new(self.columns.iter().map(String::as_bytes));
         let find = |column: &String| match (names.find(column), &self.common) {
             _ if self.accepts_any_column => Ok(column.clone()),
             (Ok(place), _) => Ok(self.columns.get(place).unwrap_or(column).clone()),
             (Err(error @ DataError::MissingColumn { .. }), Some(common)) => {
-                Err(common.lacks(column, &self.folder).unwrap_or(error))
+                Err(common.partial_column_error(column, &self.folder).unwrap_or(error))
             }
             (Err(error), _) => Err(error),
         };
@@ -258,12 +263,12 @@ impl Table for ParquetFolder {
             return Ok(true);
         };
         let mut in_file = 0;
-        for (at, (name, is_given)) in self.selected.iter().zip(&self.given).enumerate() {
-            if *is_given {
+        for (at, (name, is_available)) in self.selected.iter().zip(&self.available).enumerate() {
+            if *is_available {
                 row.copy(at, &self.inner, in_file);
                 in_file += 1;
             } else {
-                part.put(name, at, row);
+                part.write_partition_value(name, at, row);
             }
         }
         Ok(true)
@@ -280,14 +285,14 @@ impl Table for ParquetFolder {
         };
         batch.rows = self.inner_batch.rows;
         let mut in_file = self.inner_batch.columns.iter_mut();
-        for (column, (name, is_given)) in
-            batch.columns.iter_mut().zip(self.selected.iter().zip(&self.given))
+        for (column, (name, is_available)) in
+            batch.columns.iter_mut().zip(self.selected.iter().zip(&self.available))
         {
-            if *is_given {
+            if *is_available {
                 in_file.next().into_iter().for_each(|own| std::mem::swap(column, own));
             } else {
                 column.fill(batch.rows);
-                part.put(name, 0, &mut column.fresh);
+                part.write_partition_value(name, 0, &mut column.new_cells);
             }
         }
         Ok(true)
@@ -316,12 +321,13 @@ impl Table for ParquetFolder {
 impl Part {
     /// Returns the names of the partition columns.
     fn names(&self) -> impl Iterator<Item = String> {
-        self.named.iter().map(|(name, _)| name.clone())
+        self.partitions.iter().map(|(name, _)| name.clone())
     }
 
     /// Writes a partition value to a cell. `2024` is a number, as it would be in the files, and `007` is a text.
-    fn put(&self, name: &str, at: usize, row: &mut Row) {
-        let named = |is_it: &dyn Fn(&str) -> bool| self.named.iter().find(|(own, _)| is_it(own));
+    fn write_partition_value(&self, name: &str, at: usize, row: &mut Row) {
+        let named =
+            |is_it: &dyn Fn(&str) -> bool| self.partitions.iter().find(|(own, _)| is_it(own));
         let alike = || named(&|own| own.eq_ignore_ascii_case(name));
         let Some((_, value)) = named(&|own| own == name).or_else(alike) else { return };
         match value.parse::<i64>() {
@@ -374,7 +380,7 @@ mod tests {
             std::fs::write(path(&root, note), "x").unwrap();
         }
         assert_eq!(parquet_parts(&root).len(), 3);
-        let mut table = open(&root, Reading::of(&root)).unwrap();
+        let mut table = open(&root, ReadOptions::from_path(&root)).unwrap();
         assert!(table.names().unwrap().ends_with(&["ill".into(), "year".into(), "ward".into()]));
         table.select(&["Year".into(), "who".into(), "ward".into()]).unwrap();
         let (mut row, mut rows, mut scratch) = (Row::default(), Vec::new(), Vec::new());
@@ -411,12 +417,16 @@ mod tests {
                 "c",
                 Some("1.parquet lacks the column \"c\" of 2"),
             ),
-            ("required int64 a; repeated int32 b;", "b", Some("a list, but a cell must hold one value")),
+            (
+                "required int64 a; repeated int32 b;",
+                "b",
+                Some("a list, but a cell must hold one value"),
+            ),
             ("required int64 a;", "ab", Some("no column \"ab\"")),
         ] {
             empty(&path(dir.path(), "1.parquet"), first);
             empty(&path(dir.path(), "2.parquet"), columns);
-            let mut table = open(dir.path(), Reading::of(dir.path())).unwrap();
+            let mut table = open(dir.path(), ReadOptions::from_path(dir.path())).unwrap();
             let error = table.select(&[asked.to_owned()]).err().map(|error| error.to_string());
             match words {
                 None => assert_eq!(error, None, "{columns}"),
@@ -428,7 +438,8 @@ mod tests {
     #[test]
     fn a_file_that_is_of_another_table_is_named_with_what_differs() {
         let dir = tempfile::tempdir().unwrap();
-        let refusal = || open(dir.path(), Reading::of(dir.path())).err().unwrap().to_string();
+        let refusal =
+            || open(dir.path(), ReadOptions::from_path(dir.path())).err().unwrap().to_string();
         let first = "required int64 a; optional binary b (UTF8);";
         empty(&path(dir.path(), "1.parquet"), first);
         empty(&path(dir.path(), "2.parquet"), "required int32 c;");

@@ -7,13 +7,13 @@ use ::parquet::basic::Encoding;
 use ::parquet::column::page::Page;
 
 /// The unread part of a dictionary-encoded page.
-pub(super) struct Referring {
+pub(super) struct IndexPage {
     /// The definition level of a non-null row. If it is 0, no row is null and the page has no levels.
     level: i16,
     levels: Runs,
-    places: Runs,
+    indices: Runs,
     /// The maximum number of non-null rows.
-    most: usize,
+    max_present: usize,
 }
 
 /// A decoder for runs of integers of `width` bits, at most 32.
@@ -35,9 +35,9 @@ enum Run {
 
 const WORD: usize = size_of::<u64>();
 
-impl Referring {
+impl IndexPage {
     /// Opens a dictionary-encoded data page of a flat column. Returns `None` for any other page.
-    pub(super) fn of(page: &Page, level: i16) -> Option<Self> {
+    pub(super) fn from_page(page: &Page, level: i16) -> Option<Self> {
         let ((levels, values), nulls) = match page {
             Page::DataPage { buf, .. } if level == 0 => (buf.split_at_checked(0)?, 0),
             Page::DataPage { buf, def_level_encoding: Encoding::RLE, .. } => {
@@ -53,14 +53,15 @@ impl Referring {
             } => (buf.split_at_checked(*def_levels_byte_len as usize)?, *num_nulls),
             _ => return None,
         };
-        let refers =
+        let uses_dictionary =
             matches!(page.encoding(), Encoding::PLAIN_DICTIONARY | Encoding::RLE_DICTIONARY);
-        let (width, places) = values.split_first().filter(|(width, _)| refers && **width <= 32)?;
+        let (width, indices) =
+            values.split_first().filter(|(width, _)| uses_dictionary && **width <= 32)?;
         Some(Self {
             level,
             levels: Runs::new(levels, (i16::BITS - level.leading_zeros()) as usize),
-            places: Runs::new(places, usize::from(*width)),
-            most: page.num_values().checked_sub(nulls)? as usize,
+            indices: Runs::new(indices, usize::from(*width)),
+            max_present: page.num_values().checked_sub(nulls)? as usize,
         })
     }
 
@@ -81,7 +82,7 @@ impl Referring {
                 levels.iter().map(|level| u16::from(*level == self.level)).sum::<u16>().into();
         }
         codes.resize(present, 0);
-        self.places.read(codes, code).filter(|()| present <= self.most)
+        self.indices.read(codes, code).filter(|()| present <= self.max_present)
     }
 }
 
@@ -95,7 +96,7 @@ impl Runs {
     fn read<T: Copy>(
         &mut self,
         mut out: &mut [T],
-        mut of: impl FnMut(u32) -> Option<T>,
+        mut convert: impl FnMut(u32) -> Option<T>,
     ) -> Option<()> {
         let (width, mask) = (self.width, (1_u64 << self.width) - 1);
         while !out.is_empty() {
@@ -105,14 +106,14 @@ impl Runs {
             let own = out.split_off_mut(..self.left.min(out.len()))?;
             self.left -= own.len();
             match &mut self.run {
-                Run::Repeated(number) => own.fill(of(*number)?),
+                Run::Repeated(number) => own.fill(convert(*number)?),
                 // Unpack as many values at a time as fit in a word at any bit offset within the first byte.
                 Run::Packed(bit) => {
                     for some in own.chunks_mut((u64::BITS as usize - 7) / width) {
                         let mut bits = word(&self.bytes, *bit / 8)? >> (*bit % 8);
                         *bit += some.len() * width;
                         for one in some {
-                            *one = of((bits & mask) as u32)?;
+                            *one = convert((bits & mask) as u32)?;
                             bits >>= width;
                         }
                     }

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 
 use ::parquet::file::reader::FileReader as _;
 
-use super::values::Holds;
-use super::{ParquetTable, of_part, open_part};
+use super::values::ColumnClass;
+use super::{ParquetTable, open_part, with_part_path};
 use crate::error::DataError;
 use crate::source::names::Names;
 use crate::source::{ColumnType, Table as _};
 
 /// The merged schema of several files.
 #[derive(Debug, Default)]
-pub(super) struct Common {
+pub(super) struct MergedSchema {
     /// The columns that every file has or that cover most rows, in order of appearance.
     pub(super) columns: Vec<String>,
     /// The types of the columns whose type is compatible across all files.
@@ -33,7 +33,7 @@ pub(super) struct Common {
 
 /// Statistics of one column across the files.
 #[derive(Debug, Default)]
-struct Seen {
+struct ColumnStats {
     /// The rows in files that have the column. `with_cells` counts those in which its type is supported.
     rows: u64,
     with_cells: u64,
@@ -46,68 +46,68 @@ struct Seen {
     without_cells: Option<PathBuf>,
 }
 
-impl Common {
+impl MergedSchema {
     /// Reads and merges the schemas of the files.
     ///
     /// # Errors
     /// [`DataError::Malformed`] if a file is not Parquet, or an error if the files have no column in common.
-    pub(super) fn of(folder: &Path, files: &[&Path]) -> Result<Self, DataError> {
-        let (mut names, mut all) = (Vec::new(), HashMap::<String, Seen>::new());
+    pub(super) fn from_files(folder: &Path, files: &[&Path]) -> Result<Self, DataError> {
+        let (mut names, mut all) = (Vec::new(), HashMap::<String, ColumnStats>::new());
         let mut total = 0_u64;
         for file in files {
             let table = open_part(file)?;
-            let about = table.reader.metadata().file_metadata();
+            let metadata = table.reader.metadata().file_metadata();
             // An invalid row count in a damaged file counts as 0.
-            let (rows, mut own) = (u64::try_from(about.num_rows()).unwrap_or(0), HashSet::new());
-            for column in about.schema_descr().columns() {
+            let (rows, mut own) = (u64::try_from(metadata.num_rows()).unwrap_or(0), HashSet::new());
+            for column in metadata.schema_descr().columns() {
                 let name = column.path().string();
-                let found = Holds::of(column);
-                let seen = all.entry(name.clone()).or_insert_with(|| {
+                let found = ColumnClass::from_descriptor(column);
+                let stats = all.entry(name.clone()).or_insert_with(|| {
                     names.push(name.clone());
                     let lacks = files.first().filter(|first| *first != file);
                     let lacks = lacks.map(|first| first.to_path_buf());
-                    Seen { has: file.to_path_buf(), lacks, ..Seen::default() }
+                    ColumnStats { has: file.to_path_buf(), lacks, ..ColumnStats::default() }
                 });
-                seen.add(found, rows, file);
+                stats.add(found, rows, file);
                 own.insert(name);
             }
-            for (_, seen) in all.iter_mut().filter(|(name, _)| !own.contains(*name)) {
-                seen.lacks.get_or_insert_with(|| file.to_path_buf());
+            for (_, stats) in all.iter_mut().filter(|(name, _)| !own.contains(*name)) {
+                stats.lacks.get_or_insert_with(|| file.to_path_buf());
             }
             total = total.saturating_add(rows);
         }
         let mut common = Self::default();
         for name in names {
-            let Some(Seen { rows, with_cells, kind, has, lacks, without_cells }) =
+            let Some(ColumnStats { rows, with_cells, kind, has, lacks, without_cells }) =
                 all.remove(&name)
             else {
                 continue;
             };
-            let are_most = |rows: u64| rows > total.saturating_sub(rows);
-            let is_tied = !are_most(with_cells) && are_most(with_cells.saturating_add(1));
+            let is_majority = |rows: u64| rows > total.saturating_sub(rows);
+            let is_tied = !is_majority(with_cells) && is_majority(with_cells.saturating_add(1));
             if is_tied && with_cells > 0 {
                 common.tied.push(name.clone());
             }
-            if let Some(lacks) = lacks.filter(|_| !are_most(rows)) {
+            if let Some(lacks) = lacks.filter(|_| !is_majority(rows)) {
                 common.partial.insert(name, [lacks, has]);
                 continue;
             }
-            if let Some(file) = without_cells.filter(|_| !are_most(with_cells)) {
+            if let Some(file) = without_cells.filter(|_| !is_majority(with_cells)) {
                 common.unusable.insert(name.clone(), file);
             }
             common.types.extend(kind.flatten().map(|kind| (name.clone(), kind)));
             common.columns.push(name);
         }
         if let (true, Some(name)) = (common.columns.is_empty(), common.partial.keys().next()) {
-            return Err(common.lacks(name, folder).unwrap_or(DataError::Empty));
+            return Err(common.partial_column_error(name, folder).unwrap_or(DataError::Empty));
         }
         Ok(common)
     }
 
     /// Returns the error for a column that only some files have, or `None` for any other column.
-    pub(super) fn lacks(&self, column: &str, folder: &Path) -> Option<DataError> {
+    pub(super) fn partial_column_error(&self, column: &str, folder: &Path) -> Option<DataError> {
         let names: Vec<&String> = self.partial.keys().collect();
-        let at = Names::of(names.iter().map(|name| name.as_bytes())).find(column).ok()?;
+        let at = Names::new(names.iter().map(|name| name.as_bytes())).find(column).ok()?;
         let name = names.get(at)?;
         let [lacks, has] = self.partial.get(*name)?;
         let [lacks, has] = [lacks, has]
@@ -122,22 +122,22 @@ impl Common {
     pub(super) fn check(&self, column: &str) -> Result<(), DataError> {
         let Some(file) = self.unusable.get(column) else { return Ok(()) };
         let select = |mut table: ParquetTable| table.select(&[column.to_owned()]);
-        open_part(file).and_then(select).map_err(|error| of_part(error, file))
+        open_part(file).and_then(select).map_err(|error| with_part_path(error, file))
     }
 }
 
-impl Seen {
+impl ColumnStats {
     /// Records a file of `rows` rows that has the column.
-    fn add(&mut self, found: Holds, rows: u64, file: &Path) {
+    fn add(&mut self, found: ColumnClass, rows: u64, file: &Path) {
         self.rows = self.rows.saturating_add(rows);
         match found {
             // An all-null column is compatible with any type.
-            Holds::Nothing => self.with_cells = self.with_cells.saturating_add(rows),
-            Holds::Cells(kind) => {
+            ColumnClass::AllNull => self.with_cells = self.with_cells.saturating_add(rows),
+            ColumnClass::Cells(kind) => {
                 self.with_cells = self.with_cells.saturating_add(rows);
-                self.kind = Some(self.kind.map_or(kind, |known| known?.with(kind?)));
+                self.kind = Some(self.kind.map_or(kind, |known| known?.unify(kind?)));
             }
-            Holds::Others => {
+            ColumnClass::Unsupported => {
                 self.without_cells.get_or_insert_with(|| file.to_path_buf());
             }
         }

@@ -11,7 +11,7 @@ use ::parquet::schema::types::ColumnDescriptor;
 use crate::source::dictionary::Dictionary;
 use crate::source::row::{Number, Row};
 use crate::source::{ColumnType, Zone};
-use tributary_value::calendar::{DAY, Moment};
+use tributary_value::calendar::{Moment, SECONDS_PER_DAY};
 
 /// The logical interpretation of a column's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(super) enum Kind {
 
 impl Kind {
     /// Returns a column's interpretation, or a description of its type if that is unsupported.
-    pub(super) fn of(column: &ColumnDescriptor) -> Result<Self, String> {
+    pub(super) fn from_descriptor(column: &ColumnDescriptor) -> Result<Self, String> {
         if column.max_rep_level() > 0 {
             return Err("a list, but a cell must hold one value".into());
         }
@@ -85,21 +85,21 @@ impl Kind {
 
 /// A coarse classification of a column, which captures the type changes that alter how cells are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Holds {
+pub(super) enum ColumnClass {
     /// The null type, which some writers use for a column without values.
-    Nothing,
+    AllNull,
     /// A supported type, with the corresponding column type if there is one.
     Cells(Option<ColumnType>),
     /// Lists or raw bytes, which cannot be cells.
-    Others,
+    Unsupported,
 }
 
-impl Holds {
-    pub(super) fn of(column: &ColumnDescriptor) -> Self {
+impl ColumnClass {
+    pub(super) fn from_descriptor(column: &ColumnDescriptor) -> Self {
         if matches!(column.logical_type_ref(), Some(LogicalType::Unknown)) {
-            return Self::Nothing;
+            return Self::AllNull;
         }
-        let Ok(kind) = Kind::of(column) else { return Self::Others };
+        let Ok(kind) = Kind::from_descriptor(column) else { return Self::Unsupported };
         Self::Cells(match (kind, column.physical_type()) {
             (Kind::Date | Kind::Timestamp(_) | Kind::Instant(_), _)
             | (Kind::Plain, Type::INT96) => Some(ColumnType::Dates),
@@ -135,7 +135,7 @@ pub(super) enum Values {
 }
 
 impl Values {
-    pub(super) fn of(physical: Type) -> Self {
+    pub(super) fn new(physical: Type) -> Self {
         match physical {
             Type::BOOLEAN => Self::Bool(Vec::new()),
             Type::INT32 => Self::Int32(Vec::new()),
@@ -248,12 +248,16 @@ impl Values {
             },
             Self::Int96(values) => {
                 if let Some(value) = values.get(at) {
-                    put_moment(Moment::of_seconds(zone.wall(value.to_seconds())), cell, row);
+                    put_moment(
+                        Moment::from_seconds(zone.local_seconds(value.to_seconds())),
+                        cell,
+                        row,
+                    );
                 }
             }
             Self::Float(values) => {
                 if let Some(value) = values.get(at).filter(|value| !value.is_nan()) {
-                    row.set_single(cell, shortest(*value));
+                    row.set_single(cell, widen_f32(*value));
                 }
             }
             Self::Double(values) => values.get(at).iter().for_each(|v| put_real(**v, cell, row)),
@@ -275,12 +279,12 @@ fn put_real(value: f64, cell: usize, row: &mut Row) {
 }
 
 /// Widens an f32 through its shortest decimal form, so that 0.1 does not become 0.10000000149.
-fn shortest(value: f32) -> f64 {
+fn widen_f32(value: f32) -> f64 {
     value.to_string().parse().unwrap_or(f64::from(value))
 }
 
 /// A number of 16 bits (IEEE 754 binary16), least significant byte first.
-fn half(bytes: &[u8]) -> Option<f64> {
+fn decode_f16(bytes: &[u8]) -> Option<f64> {
     let bits = u16::from_le_bytes(<[u8; 2]>::try_from(bytes).ok()?);
     let (exponent, fraction) = (i32::from(bits >> 10 & 0x1f), f64::from(bits & 0x3ff) / 1024.0);
     let size = match exponent {
@@ -297,13 +301,15 @@ fn put_integer(value: i64, kind: Kind, (row, cell): (&mut Row, usize), zone: &Zo
         Kind::Decimal(scale) => put_decimal(i128::from(value), scale, cell, row),
         Kind::Date => put_moment(Moment { days: value, seconds: None }, cell, row),
         Kind::Time(unit) => {
-            let s = value.div_euclid(unit).rem_euclid(DAY);
+            let s = value.div_euclid(unit).rem_euclid(SECONDS_PER_DAY);
             let text = format!("{:02}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60);
             row.set_text(cell, text.as_bytes());
         }
-        Kind::Timestamp(unit) => put_moment(Moment::of_seconds(value.div_euclid(unit)), cell, row),
+        Kind::Timestamp(unit) => {
+            put_moment(Moment::from_seconds(value.div_euclid(unit)), cell, row)
+        }
         Kind::Instant(unit) => {
-            put_moment(Moment::of_seconds(zone.wall(value.div_euclid(unit))), cell, row);
+            put_moment(Moment::from_seconds(zone.local_seconds(value.div_euclid(unit))), cell, row);
         }
         Kind::Plain | Kind::Unsigned | Kind::Uuid | Kind::Half => row.set_integer(cell, value),
     }
@@ -335,12 +341,12 @@ fn put_decimal(value: i128, scale: u32, cell: usize, row: &mut Row) {
         return row.set_real(cell, number);
     }
     row.set_text(cell, text.as_bytes());
-    row.set_meaning(cell, Number::Finite(number));
+    row.override_number(cell, Number::Finite(number));
 }
 
 fn put_bytes(bytes: &[u8], kind: Kind, cell: usize, row: &mut Row) {
     match kind {
-        Kind::Decimal(scale) => match signed(bytes) {
+        Kind::Decimal(scale) => match decode_signed(bytes) {
             Some(value) => put_decimal(value, scale, cell, row),
             None => row.set_real(cell, f64::NAN),
         },
@@ -354,13 +360,13 @@ fn put_bytes(bytes: &[u8], kind: Kind, cell: usize, row: &mut Row) {
             }
             row.set_text(cell, text.as_bytes());
         }
-        Kind::Half => row.set_real(cell, half(bytes).unwrap_or(f64::NAN)),
+        Kind::Half => row.set_real(cell, decode_f16(bytes).unwrap_or(f64::NAN)),
         _ => row.set_text(cell, bytes),
     }
 }
 
 /// A number in two's complement, most significant byte first.
-fn signed(bytes: &[u8]) -> Option<i128> {
+fn decode_signed(bytes: &[u8]) -> Option<i128> {
     let first = *bytes.first()?;
     let start = if first & 0x80 == 0 { 0i128 } else { -1 };
     (bytes.len() <= 16).then(|| bytes.iter().fold(start, |v, byte| v << 8 | i128::from(*byte)))
@@ -404,9 +410,9 @@ mod tests {
             comma.apply(&mut row, 0);
             assert_eq!(row.number(0), Number::Finite(expected));
         }
-        assert_eq!(signed(&[0xff, 0x38]), Some(-200));
-        assert_eq!(signed(&[0x7f; 16]).map(|v| v > 0), Some(true));
-        assert_eq!((signed(&[]), signed(&[0; 17])), (None, None));
+        assert_eq!(decode_signed(&[0xff, 0x38]), Some(-200));
+        assert_eq!(decode_signed(&[0x7f; 16]).map(|v| v > 0), Some(true));
+        assert_eq!((decode_signed(&[]), decode_signed(&[0; 17])), (None, None));
     }
 
     #[test]
@@ -424,15 +430,15 @@ mod tests {
     #[test]
     fn short_numbers_are_those_that_were_written() {
         assert_eq!(
-            (shortest(0.1), shortest(1e30), shortest(f32::INFINITY)),
+            (widen_f32(0.1), widen_f32(1e30), widen_f32(f32::INFINITY)),
             (0.1, 1e30, f64::INFINITY)
         );
         for (bits, expected) in
             [(0x3c00u16, 1.0), (0xc500, -5.0), (0x0001, 2f64.powi(-24)), (0x7c00, f64::INFINITY)]
         {
-            assert_eq!(half(&bits.to_le_bytes()), Some(expected));
+            assert_eq!(decode_f16(&bits.to_le_bytes()), Some(expected));
         }
-        assert!(half(&[0, 0x7e]).unwrap().is_nan() && half(&[0]).is_none());
+        assert!(decode_f16(&[0, 0x7e]).unwrap().is_nan() && decode_f16(&[0]).is_none());
     }
 
     #[test]
@@ -445,10 +451,10 @@ mod tests {
         copy.start(1, 2);
         (0..2).for_each(|at| copy.copy(at, &row, at));
         assert_eq!(
-            (row.identifies(0), row.identifies(1), row.cell(2)),
+            (row.is_valid_identifier(0), row.is_valid_identifier(1), row.cell(2)),
             (true, false, Cell::Missing)
         );
-        assert_eq!((copy.identifies(0), copy.identifies(1)), (true, false));
+        assert_eq!((copy.is_valid_identifier(0), copy.is_valid_identifier(1)), (true, false));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The value of one worksheet cell, from its own type and number format alone.
 
 use calamine::{DataRef, ExcelDateTime};
-use tributary_value::calendar::{DAY, Moment};
-use tributary_value::number::EXACT;
+use tributary_value::calendar::{Moment, SECONDS_PER_DAY};
+use tributary_value::number::MAX_EXACT_INTEGER;
 
 use crate::source::row::Row;
 
@@ -55,8 +55,9 @@ impl Value {
             return Self::Error;
         }
         // A fraction of a day is inexact: round it to Excel's resolution of a millisecond before cutting it to seconds.
-        let seconds = ((days * DAY as f64 * 1000.0).round() as i64).div_euclid(1000);
-        let (day, time) = (seconds.div_euclid(DAY), seconds.rem_euclid(DAY));
+        let seconds = ((days * SECONDS_PER_DAY as f64 * 1000.0).round() as i64).div_euclid(1000);
+        let (day, time) =
+            (seconds.div_euclid(SECONDS_PER_DAY), seconds.rem_euclid(SECONDS_PER_DAY));
         let days = match day {
             0 => {
                 let (hour, minute, second) = (time / 3600, time / 60 % 60, time % 60);
@@ -77,7 +78,7 @@ impl Value {
     pub(super) fn put(&self, row: &mut Row, at: usize) {
         match self {
             Self::Text(text) | Self::Date(text) => row.set_text(at, text.as_bytes()),
-            Self::Number(number) if number.fract() == 0.0 && number.abs() < EXACT => {
+            Self::Number(number) if number.fract() == 0.0 && number.abs() < MAX_EXACT_INTEGER => {
                 row.set_integer(at, *number as i64);
             }
             Self::Number(number) => row.set_real(at, *number),

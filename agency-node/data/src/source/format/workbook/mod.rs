@@ -18,7 +18,7 @@ use crate::error::DataError;
 use crate::source::background::Background;
 use crate::source::names::Names;
 use crate::source::row::{Defect, Row};
-use crate::source::{CsvForm, Notes, Reading, Table};
+use crate::source::{CsvDialect, Notes, ReadOptions, Table};
 
 /// The message for a formula that a library wrote and no spreadsheet program has calculated.
 const UNCALCULATED: &str =
@@ -49,7 +49,7 @@ pub(crate) struct WorkbookTable {
 
 impl WorkbookTable {
     /// Opens the sheet that `reading` names, or the only one, and reads its header.
-    pub(crate) fn open(path: &Path, reading: &Reading) -> Result<Self, DataError> {
+    pub(crate) fn open(path: &Path, reading: &ReadOptions) -> Result<Self, DataError> {
         let mut table = Self {
             batches: sheet::stream(path, reading.part.sheet.as_deref())?,
             pending: VecDeque::new(),
@@ -58,11 +58,11 @@ impl WorkbookTable {
             above: 0,
             next_index: 0,
             keeps_blank_rows: reading.keeps_blank_rows,
-            checks_last_row: reading.csv.above.is_none() && !reading.keeps_blank_rows,
+            checks_last_row: reading.csv.lines_above.is_none() && !reading.keeps_blank_rows,
             last: None,
             blank: None,
         };
-        let above = match reading.part.lines_above.or(reading.csv.above) {
+        let above = match reading.part.lines_above.or(reading.csv.lines_above) {
             Some(above) => above,
             None => {
                 while table.pending.len() < header::SAMPLE_ROWS && table.receive(path)? {}
@@ -91,7 +91,7 @@ impl WorkbookTable {
 
 impl Table for WorkbookTable {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let names = Names::of(self.columns.iter().map(|(name, _)| name.as_bytes()));
+        let names = Names::new(self.columns.iter().map(|(name, _)| name.as_bytes()));
         let places: Result<Vec<usize>, _> = columns.iter().map(|name| names.find(name)).collect();
         let found = places?.into_iter().filter_map(|at| self.columns.get(at));
         self.selected = found.map(|(_, column)| *column).collect();
@@ -149,7 +149,8 @@ impl Table for WorkbookTable {
 
     fn notes(&self) -> Notes {
         let above = Some(self.above as usize);
-        let form = CsvForm { above, multiline: Some(false), ..CsvForm::default() };
+        let form =
+            CsvDialect { lines_above: above, multiline: Some(false), ..CsvDialect::default() };
         Notes { form: Some(form), blank: self.blank, ..Notes::default() }
     }
 }

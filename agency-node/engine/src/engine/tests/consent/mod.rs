@@ -4,7 +4,7 @@ mod reload;
 mod sources;
 mod withdrawn;
 
-use tributary_job::{JobSpec, MAX_WAITING_QUESTIONS, Manifest};
+use tributary_job::{JobSpec, MAX_WAITING_QUERIES, Manifest};
 use tributary_secagg::messages::RoundResult;
 use tributary_secagg::{
     Digest, EpochFacts, Identity, NodeMessage, NodeSet, ServerMessage, ServerRound,
@@ -13,9 +13,9 @@ use tributary_wire::Text;
 use tributary_wire::session::{FromNode, JobAnswer, JobEnd, JobOutcome, RefusalCode, ToNode};
 
 use crate::audit::Event;
-use crate::book::Book;
+use crate::budget_ledger::BudgetLedger;
 use crate::consent::{Approval, Consent, Decision};
-use crate::engine::{Engine, Now, Record};
+use crate::engine::{Engine, Now, StateChange};
 use crate::fixtures::questions::{SHOWN, ask, card};
 use crate::fixtures::{Federation, JOB};
 use crate::policy::{Approval as Rules, Hours, Policy, RosterTrust};
@@ -49,17 +49,18 @@ impl Scene {
         let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
         setup.policy.approval = Rules { stewards, ..Rules::default() };
         change(&mut setup.policy);
-        federation.engines[0] = Engine::new(setup, Book::replay(&federation.book(0)).unwrap());
+        federation.engines[0] =
+            Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
         let jane = Identity::generate().unwrap();
         let stewards = [("jane".to_owned(), jane.verifying_key())].into();
         let mut scene =
             Self { federation, jane, consent: Consent { stewards, ..Consent::default() } };
-        scene.tell();
+        scene.sync_consent();
         scene
     }
 
     /// Passes the consent state to the engine, as the daemon does after a decision.
-    pub(super) fn tell(&mut self) {
+    pub(super) fn sync_consent(&mut self) {
         self.federation.engines[0].set_consent(self.consent.clone());
     }
 
@@ -77,7 +78,7 @@ impl Scene {
         let approval = Approval::new(("a", &job), ("d", version), "jane", times);
         let approval = approval.sign(&self.jane).unwrap();
         self.consent.decide(&job, Decision::Approved { approval });
-        self.tell();
+        self.sync_consent();
     }
 
     fn revoke(&mut self) {
@@ -85,7 +86,7 @@ impl Scene {
         let revoked =
             Decision::Revoked { by, at, reason: "a person withdrew".into(), message: None };
         self.consent.decide(&self.job(), revoked);
-        self.tell();
+        self.sync_consent();
     }
 
     pub(super) fn answer(&mut self) -> JobAnswer {
@@ -157,7 +158,7 @@ fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
         let hidden = Some(hidden.iter().map(|name| (*name).to_owned()).collect());
         let approval = Approval { hidden, ..approval }.sign(&scene.jane).unwrap();
         scene.consent.decide(&job, Decision::Approved { approval });
-        scene.tell();
+        scene.sync_consent();
     };
     approve(&mut scene, &[]);
     scene.everybody_accepts();
@@ -183,23 +184,24 @@ fn a_job_stops_when_the_card_hides_what_it_reads() {
 #[test]
 fn a_job_that_nobody_approved_waits_and_is_taken_up_in_the_same_session() {
     let mut scene = Scene::new();
-    let before = scene.federation.engines[0].book().status("d").unwrap();
+    let before = scene.federation.engines[0].ledger().status("d").unwrap();
     let JobAnswer::Refused { code, text, .. } = scene.answer() else { panic!("accepted") };
     assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, ""), "a code and no word more");
-    let [.., Record::Requested { job, manifest, .. }] = scene.federation.persisted[0].as_slice()
+    let [.., StateChange::Requested { job, manifest, .. }] =
+        scene.federation.persisted[0].as_slice()
     else {
         panic!("the request is not durable")
     };
     assert_eq!(*job, scene.job());
     assert_eq!(manifest, scene.federation.job.text());
-    assert_eq!(scene.federation.engines[0].book().status("d").unwrap(), before, "costs nothing");
+    assert_eq!(scene.federation.engines[0].ledger().status("d").unwrap(), before, "costs nothing");
     // The node sends nothing while no steward has decided.
     assert_eq!(scene.federation.reconsider(0), []);
     scene.approve("2026-01-31T00:00:00Z");
     let sent = scene.federation.reconsider(0);
     assert_eq!(only_answer(&sent), JobAnswer::Accepted);
     assert_eq!(scene.federation.reconsider(0), []);
-    assert!(matches!(scene.federation.persisted[0].last(), Some(Record::Accepted { .. })));
+    assert!(matches!(scene.federation.persisted[0].last(), Some(StateChange::Accepted { .. })));
     assert_eq!(scene.kinds(), ["offer-seen", "request-opened", "job-accepted"]);
     let grounds = scene.federation.audits.iter().rev().find_map(|(_, event)| match event {
         Event::JobAccepted { grounds, dataset_version, .. } => Some((grounds, dataset_version)),
@@ -252,10 +254,10 @@ fn questions_that_wait_have_a_bound_that_no_honest_aggregator_reaches() {
         scene.federation.change(|m| m.nonce = format!("{i:04x}"));
         code(&scene.answer())
     };
-    for i in 0..=MAX_WAITING_QUESTIONS {
+    for i in 0..=MAX_WAITING_QUERIES {
         assert_eq!(offer(i), RefusalCode::NotApproved);
     }
-    assert!((1..9).any(|i| offer(i + MAX_WAITING_QUESTIONS) == RefusalCode::Busy));
+    assert!((1..9).any(|i| offer(i + MAX_WAITING_QUERIES) == RefusalCode::Busy));
 }
 
 #[test]
@@ -267,7 +269,7 @@ fn no_record_is_read_before_the_word() {
         source.load = Box::new(|_| panic!("opened"));
         source.version = Box::new(|| panic!("opened"));
     }
-    let book = Book::replay(&scene.federation.book(0)).unwrap();
+    let book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
     scene.federation.engines[0] = Engine::new(setup, book);
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
 }
@@ -379,7 +381,7 @@ fn attempt_up_to_the_charge(
 }
 
 pub(super) fn charges(scene: &Scene) -> usize {
-    scene.federation.book(0).iter().filter(|e| e.kind == "budget-charged").count()
+    scene.federation.ledger_entries(0).iter().filter(|e| e.kind == "budget-charged").count()
 }
 
 #[test]
@@ -398,7 +400,7 @@ fn a_round_of_an_approved_job_is_charged_and_recorded() {
     let (rdp, spent, operation) = release.unwrap();
     assert!(rdp > 0.0);
     assert_eq!(operation, "statistics");
-    let status = scene.federation.engines[0].book().status("d").unwrap();
+    let status = scene.federation.engines[0].ledger().status("d").unwrap();
     assert_eq!(spent, Some(status.spent));
 }
 
@@ -433,9 +435,9 @@ fn a_revocation_stops_the_job_before_its_next_charge_and_ends_it_here() {
     assert_eq!(up_to_the_charge(&mut scene, Scene::revoke), 0, "it uploaded");
     assert_eq!(charges(&scene), 0);
     let engine = &scene.federation.engines[0];
-    assert!(engine.job().is_none() && engine.book().is_closed(&scene.job()));
-    assert_eq!(engine.book().status("d").unwrap().committed, 0.0, "the rest is free again");
-    assert!(matches!(scene.federation.persisted[0].last(), Some(Record::Ended { .. })));
+    assert!(engine.job().is_none() && engine.ledger().is_closed(&scene.job()));
+    assert_eq!(engine.ledger().status("d").unwrap().committed, 0.0, "the rest is free again");
+    assert!(matches!(scene.federation.persisted[0].last(), Some(StateChange::Ended { .. })));
     let tail = scene.kinds();
     assert_eq!(tail[tail.len() - 2..], ["job-paused", "job-ended"]);
     // A new approval does not revive the job, because its keys are erased.
@@ -451,9 +453,9 @@ fn an_approval_that_ends_stops_the_job_and_a_new_one_lets_it_go_on() {
     let late = |scene: &mut Scene| scene.federation.time = at("2026-01-02T00:00:00Z");
     assert_eq!(up_to_the_charge(&mut scene, late), 0, "it uploaded");
     assert_eq!(charges(&scene), 0);
-    let committed = scene.federation.engines[0].book().status("d").unwrap().committed;
+    let committed = scene.federation.engines[0].ledger().status("d").unwrap().committed;
     assert!(committed > 0.0, "the job still waits");
-    let is_request = |record: &Record| matches!(record, Record::Requested { .. });
+    let is_request = |record: &StateChange| matches!(record, StateChange::Requested { .. });
     assert!(scene.federation.persisted[0].iter().any(is_request), "a data steward hears of it");
     assert_eq!(scene.federation.reconsider(0), [], "it was said once");
     scene.approve("2026-01-31T00:00:00Z");
@@ -584,7 +586,7 @@ fn a_roster_with_an_invented_agency_is_refused_with_a_code_and_named_here() {
         .collect();
     // All but the invented one.
     scene.consent.peers = fingerprints[1..4].iter().cloned().collect();
-    scene.tell();
+    scene.sync_consent();
     let JobAnswer::Refused { code: why, text, .. } = scene.answer() else { panic!("accepted") };
     assert_eq!((why, text.as_str()), (RefusalCode::PolicyRoster, ""));
     let (agency, fingerprint) = &fingerprints[4];
@@ -598,10 +600,10 @@ fn a_roster_with_an_invented_agency_is_refused_with_a_code_and_named_here() {
     // Another key for an agency that is pinned.
     let other = Identity::generate().unwrap().verifying_key().fingerprint();
     scene.consent.peers.insert(agency.clone(), other);
-    scene.tell();
+    scene.sync_consent();
     assert_eq!(code(&scene.answer()), RefusalCode::PolicyRoster);
     scene.consent.peers.insert(agency.clone(), fingerprint.clone());
-    scene.tell();
+    scene.sync_consent();
     assert_eq!(scene.answer(), JobAnswer::Accepted);
 }
 
@@ -614,23 +616,23 @@ fn first_use_pins_durably_before_the_job_is_accepted_and_refuses_another_key_lat
     let pinned: Vec<_> = records
         .iter()
         .filter_map(|record| match record {
-            Record::Pinned(row) => Some((row.agency.clone(), row.fingerprint.clone())),
+            StateChange::Pinned(row) => Some((row.agency.clone(), row.fingerprint.clone())),
             _ => None,
         })
         .collect();
     assert_eq!(pinned.len(), 4, "everybody but itself");
-    assert!(matches!(records.last(), Some(Record::Accepted { .. })));
+    assert!(matches!(records.last(), Some(StateChange::Accepted { .. })));
     scene.consent.peers = pinned.into_iter().collect();
     let mut next = Scene::with(|policy| policy.roster = RosterTrust::FirstUse);
     next.consent.peers = scene.consent.peers.clone();
-    next.tell();
+    next.sync_consent();
     let other = Identity::generate().unwrap().verifying_key();
     next.federation.change(|m| m.roster[2].signing_key = other.to_string());
     assert_eq!(code(&next.answer()), RefusalCode::PolicyRoster);
     // A pinned key takes precedence even if the policy trusts the aggregator's roster.
     let mut trusting = Scene::with(|policy| policy.roster = RosterTrust::Aggregator);
     trusting.consent.peers = scene.consent.peers.clone();
-    trusting.tell();
+    trusting.sync_consent();
     trusting.federation.change(|m| m.roster[2].signing_key = other.to_string());
     assert_eq!(code(&trusting.answer()), RefusalCode::PolicyRoster);
 }
@@ -649,7 +651,7 @@ fn a_job_that_ended_while_the_node_was_away_is_asked_about_and_closed() {
     let mut scene = Scene::new();
     let (job, end) = (scene.federation.job.hash().0, end_of(&scene));
     let ask = |scene: &mut Scene| {
-        scene.federation.engines[0].set_earlier([job]);
+        scene.federation.engines[0].set_earlier_requests([job]);
         match scene.federation.engines[0].hello("again") {
             FromNode::Hello(hello) => hello.waiting_jobs,
             other => panic!("no hello but {other:?}"),
@@ -658,7 +660,10 @@ fn a_job_that_ended_while_the_node_was_away_is_asked_about_and_closed() {
     assert_eq!(ask(&mut scene), [job]);
     for _ in 0..2 {
         scene.federation.give(0, end.clone());
-        assert!(matches!(scene.federation.persisted[0].pop(), Some(Record::RequestClosed { .. })));
+        assert!(matches!(
+            scene.federation.persisted[0].pop(),
+            Some(StateChange::RequestClosed { .. })
+        ));
         assert_eq!(scene.kinds(), ["job-ended"], "recorded once");
     }
     // One that is offered again and accepted ends once, too.
@@ -675,7 +680,8 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
     let end = end_of(&scene);
     scene.federation.give(0, end.clone());
-    let Some(Record::RequestClosed { outcome, .. }) = scene.federation.persisted[0].pop() else {
+    let Some(StateChange::RequestClosed { outcome, .. }) = scene.federation.persisted[0].pop()
+    else {
         panic!("still open")
     };
     assert!(outcome.contains("in time"), "{outcome}");
@@ -684,14 +690,17 @@ fn the_end_of_a_job_that_waits_closes_the_request() {
     // The job's end was not persisted before the crash, and the aggregator sends it again.
     scene.federation.restart(0);
     scene.federation.give(0, end);
-    assert!(matches!(scene.federation.persisted[0].last(), Some(Record::RequestClosed { .. })));
+    assert!(matches!(
+        scene.federation.persisted[0].last(),
+        Some(StateChange::RequestClosed { .. })
+    ));
 }
 
 #[test]
 fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
     let mut scene = Scene::new();
     let requests = |scene: &Scene| {
-        let is_request = |record: &&Record| matches!(record, Record::Requested { .. });
+        let is_request = |record: &&StateChange| matches!(record, StateChange::Requested { .. });
         scene.federation.persisted[0].iter().filter(is_request).count()
     };
     scene.federation.engines[0].suspend("no policy at x");
@@ -707,7 +716,10 @@ fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
     scene.federation.reconsider(0);
     let strict = Policy { datasets: Vec::new(), ..policy };
     assert_eq!(save(&mut scene, strict), RefusalCode::UnknownDataset);
-    assert!(matches!(scene.federation.persisted[0].last(), Some(Record::RequestClosed { .. })));
+    assert!(matches!(
+        scene.federation.persisted[0].last(),
+        Some(StateChange::RequestClosed { .. })
+    ));
     assert_eq!(requests(&scene), 1);
 }
 

@@ -8,8 +8,8 @@ use tributary_wire::session::{JobAnswer, RefusalCode};
 
 use super::{Scene, at, code, only_answer};
 use crate::audit::Event;
-use crate::book::Book;
-use crate::engine::{DatasetProblem, DatasetSource, Engine, Record};
+use crate::budget_ledger::BudgetLedger;
+use crate::engine::{DatasetProblem, DatasetSource, Engine, StateChange};
 
 #[test]
 fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
@@ -27,7 +27,7 @@ fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
         load(spec)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-    let book = Book::replay(&scene.federation.book(0)).unwrap();
+    let book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
     scene.federation.engines[0] = Engine::new(setup, book);
     scene.approve("2026-01-31T00:00:00Z");
     assert_eq!(scene.answer(), JobAnswer::Accepted);
@@ -82,11 +82,11 @@ fn one_that_is_replaced_while_an_offer_is_read_waits_for_a_steward_again() {
         load(spec)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-    let book = Book::replay(&scene.federation.book(0)).unwrap();
+    let book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
     scene.federation.engines[0] = Engine::new(setup, book);
     scene.approve("2026-01-31T00:00:00Z");
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-    let is_closed = |record: &Record| matches!(record, Record::RequestClosed { .. });
+    let is_closed = |record: &StateChange| matches!(record, StateChange::RequestClosed { .. });
     assert!(!scene.federation.persisted[0].iter().any(is_closed), "nobody could approve it");
     assert_eq!(scene.federation.reconsider(0), []);
     scene.approve_version("v2", "2026-01-31T00:00:00Z");

@@ -16,7 +16,7 @@ fn key(federation: &Federation, i: usize) -> &VerifyingKey {
 }
 
 /// Returns the statement in the only frame, an acceptance, after verifying it with the agency's roster key.
-fn said(federation: &Federation, i: usize, sent: &[FromNode]) -> SourceStatement {
+fn sent_statement(federation: &Federation, i: usize, sent: &[FromNode]) -> SourceStatement {
     let [FromNode::JobReply(reply)] = sent else { panic!("one answer expected: {sent:?}") };
     assert_eq!(reply.answer, JobAnswer::Accepted);
     let signed = reply.source.as_ref().unwrap();
@@ -27,7 +27,7 @@ fn said(federation: &Federation, i: usize, sent: &[FromNode]) -> SourceStatement
 fn offer(federation: &mut Federation, i: usize) -> SourceStatement {
     let offer = federation.offer();
     let sent = federation.give(i, offer);
-    said(federation, i, &sent)
+    sent_statement(federation, i, &sent)
 }
 
 /// Returns the statements in the first agency's audit log, in order.
@@ -91,7 +91,7 @@ fn a_dataset_that_has_changed_is_named_by_its_new_version_once_that_is_approved(
     assert_eq!(refused.source, None);
     scene.approve_version("v2", "2026-01-20T00:00:00Z");
     let sent = scene.federation.reconsider(0);
-    let second = said(&scene.federation, 0, &sent);
+    let second = sent_statement(&scene.federation, 0, &sent);
     assert_eq!(second.dataset_version, "v2");
     assert_eq!(second.until.as_deref(), Some("2026-01-20T00:00:00Z"));
     assert_eq!(recorded(&scene.federation), [first, second]);

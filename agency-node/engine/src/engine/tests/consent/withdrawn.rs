@@ -3,8 +3,8 @@
 use tributary_wire::session::{FromNode, JobAnswer, RefusalCode};
 
 use super::{Scene, charges, code, only_answer, up_to_the_charge};
-use crate::book::Book;
-use crate::engine::{Engine, Output, Record};
+use crate::budget_ledger::BudgetLedger;
+use crate::engine::{Engine, Output, StateChange};
 use crate::fixtures::questions::ask;
 use crate::fixtures::{Federation, JOB, now, stored_jobs, withdrawal};
 
@@ -22,8 +22,8 @@ fn a_running_job_ends_before_its_next_charge_and_no_other_begins() {
     assert_eq!(up_to_the_charge(&mut scene, withdraw), 0, "it uploaded");
     assert_eq!(charges(&scene), 0);
     let engine = &scene.federation.engines[0];
-    assert!(engine.job().is_none() && engine.book().is_closed(&scene.job()));
-    assert_eq!(engine.book().status("d").unwrap().committed, 0.0, "the rest is free again");
+    assert!(engine.job().is_none() && engine.ledger().is_closed(&scene.job()));
+    assert_eq!(engine.ledger().status("d").unwrap().committed, 0.0, "the rest is free again");
     assert_eq!(code(&scene.answer()), RefusalCode::UnknownDataset);
     scene.federation.change(|m| m.nonce = "01".into());
     scene.approve("2026-01-31T00:00:00Z");
@@ -38,7 +38,10 @@ fn a_job_that_waits_is_refused_at_once_whatever_the_policy() {
     withdraw(&mut scene.federation.engines[0]);
     let sent = scene.federation.reconsider(0);
     assert_eq!(code(&only_answer(&sent)), RefusalCode::UnknownDataset);
-    assert!(matches!(scene.federation.persisted[0].last(), Some(Record::RequestClosed { .. })));
+    assert!(matches!(
+        scene.federation.persisted[0].last(),
+        Some(StateChange::RequestClosed { .. })
+    ));
     assert_eq!(scene.federation.reconsider(0), [], "it was said once");
 }
 
@@ -47,17 +50,17 @@ fn a_job_that_cannot_be_resumed_ends_with_its_dataset() {
     let mut federation = Federation::new(JOB).accepted();
     federation.change_table(0, "age,y\n1,0\n");
     let stored = stored_jobs(&federation.persisted[0]).remove(0);
-    let book = Book::replay(&federation.book(0)).unwrap();
+    let book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
     let mut engine = Engine::new(federation.setup(0), book);
     engine.resume(&stored).unwrap_err();
     let ends = |engine: &mut Engine| {
         let outputs = engine.reconsider(&now());
-        outputs.iter().any(|output| matches!(output, Output::Persist(Record::Ended { .. })))
+        outputs.iter().any(|output| matches!(output, Output::Persist(StateChange::Ended { .. })))
     };
     assert!(!ends(&mut engine), "it waits for the operator");
     withdraw(&mut engine);
     assert!(ends(&mut engine) && !ends(&mut engine));
-    assert!(engine.book().is_closed(&federation.job.hash().to_string()));
+    assert!(engine.ledger().is_closed(&federation.job.hash().to_string()));
 }
 
 #[test]

@@ -8,8 +8,8 @@ use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, ToNode};
 use super::consent::{Scene, code};
 use super::loading;
 use super::several_jobs::end;
-use crate::book::{Book, BookError, BudgetLimit};
-use crate::engine::{Engine, Record, job_cost};
+use crate::budget_ledger::{BudgetError, BudgetLedger, BudgetLimit};
+use crate::engine::{Engine, StateChange, job_cost};
 use crate::fixtures::{Federation, JOB, identity, now, policy};
 use crate::policy::Policy;
 
@@ -22,7 +22,7 @@ const BUSY: Option<RefusalCode> = Some(RefusalCode::Busy);
 fn limit_for(job: &Job, count: usize) -> BudgetLimit {
     let cost = job_cost(job).unwrap().unwrap();
     let holds = |limit: &BudgetLimit| {
-        let (mut book, at, key) = (Book::replay(&[]).unwrap(), now().0, identity(1));
+        let (mut book, at, key) = (BudgetLedger::replay(&[]).unwrap(), now().0, identity(1));
         book.register("d", *limit, &at, &key).unwrap();
         (0..count).all(|job| book.reserve("d", &job.to_string(), &cost, &at, &key).is_ok())
     };
@@ -32,9 +32,9 @@ fn limit_for(job: &Job, count: usize) -> BudgetLimit {
 
 /// Gives an agency a new budget ledger with this limit, and this policy.
 fn renew(federation: &mut Federation, agency: usize, limit: BudgetLimit, policy: Policy) {
-    let mut book = Book::replay(&[]).unwrap();
+    let mut book = BudgetLedger::replay(&[]).unwrap();
     let entry = book.register("d", limit, &now().0, &identity(agency as u8 + 1)).unwrap();
-    federation.persisted[agency] = vec![Record::Book(entry)];
+    federation.persisted[agency] = vec![StateChange::Ledger(entry)];
     federation.engines[agency] = Engine::new(federation.setup(agency), book);
     federation.engines[agency].set_policy(policy);
 }
@@ -86,7 +86,7 @@ fn the_younger_job_gives_way_and_is_accepted_again_later() {
     assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, BUSY)]);
     federation.restart(0);
     let engine = &federation.engines[0];
-    let reserved: Vec<_> = engine.book().account("d").unwrap().open.keys().cloned().collect();
+    let reserved: Vec<_> = engine.ledger().account("d").unwrap().open.keys().cloned().collect();
     assert_eq!((reserved, engine.training_jobs().len()), (vec![jobs[0].hash().to_string()], 1));
     end(&mut federation, &jobs[0]);
     assert_eq!(offer(&mut federation, &jobs, 1, true), [(1, None)]);
@@ -177,7 +177,10 @@ fn a_reservation_that_has_paid_for_an_attempt_is_never_released() {
     let mut federation = Federation::new(JOB).accepted();
     let (job, facts) = (federation.job.hash().to_string(), federation.agree(1));
     federation.attempt(0, &facts, tributary_secagg::NodeSet::full(5));
-    let mut book = Book::replay(&federation.book(0)).unwrap();
+    let mut book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
     assert!(!book.is_unused(&job));
-    assert_eq!(book.release(&job, &now().0, &identity(1)), Err(BookError::InUse(job)));
+    assert_eq!(
+        book.release_reservation(&job, &now().0, &identity(1)),
+        Err(BudgetError::InUse(job))
+    );
 }

@@ -287,7 +287,7 @@ impl World {
         }
         for agency in 0..AGENCIES {
             // Replaying checks every reservation and charge against the limit.
-            let book = Book::replay(&self.federation.book(agency)).unwrap();
+            let book = BudgetLedger::replay(&self.federation.ledger_entries(agency)).unwrap();
             let is_free = book.account("d").unwrap().open.is_empty();
             assert!(is_free || !self.open_jobs().is_empty(), "a reservation is left");
         }

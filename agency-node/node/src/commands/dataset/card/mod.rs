@@ -10,14 +10,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use tributary_data::source::column_key;
-use tributary_job::catalogue::{CardError, ColumnCard, DatasetCard, Facts, Study, card_digest};
+use tributary_job::catalogue::{
+    CardError, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest,
+};
 use tributary_process::{eprintln_hint, println_hint};
 use tributary_settings::Mistake;
 use tributary_settings::nearest::nearest;
 
 pub(crate) use self::skeleton::key;
-use crate::book::Book;
-use crate::commands::support::context::{self, done};
+use crate::budget_ledger::BudgetLedger;
+use crate::commands::support::context::{self, command_event};
 use crate::data_dir::DataDir;
 use crate::datasets::records::{ColumnContent, Records};
 use crate::engine::Now;
@@ -42,16 +44,20 @@ pub struct CardAction {
 }
 
 /// Runs the command.
-pub(super) async fn card(dir: &DataDir, name: &str, action: &CardAction) -> anyhow::Result<()> {
+pub(super) async fn run_card_action(
+    dir: &DataDir,
+    name: &str,
+    action: &CardAction,
+) -> anyhow::Result<()> {
     // Skip the head check, because a running daemon may be writing the ledger.
-    let storage = dir.storage_as_it_is().await?;
+    let storage = dir.storage_unchecked().await?;
     let datasets = storage.datasets().await?;
-    let row = context::registered(&datasets, name)?;
+    let row = context::find_dataset(&datasets, name)?;
     if let Some(file) = &action.set {
         return publish(dir, &storage, row, file).await;
     }
     if action.new {
-        print!("{}{}", skeleton::introduction(name), form(row)?);
+        print!("{}{}", skeleton::introduction(name), card_template(row)?);
         return Ok(());
     }
     let cards = storage.cards().await?;
@@ -67,7 +73,7 @@ pub(super) async fn card(dir: &DataDir, name: &str, action: &CardAction) -> anyh
     }
     let card = DatasetCard::from_canonical(text)?;
     let (version, date) = (card.facts.version, &card.facts.date);
-    let about = format!("{name}: card {version} of {date}, {}", hash(text));
+    let about = format!("{name}: card {version} of {date}, {}", short_hash(text));
     match action.show {
         true => print!("# {about}\n{}", card.to_toml()?),
         false => println!("{about}: {}", card.title),
@@ -84,20 +90,18 @@ pub(crate) async fn publish(
 ) -> anyhow::Result<()> {
     let name = &row.name;
     let now = context::now(storage).await?;
-    let facts = facts(dir, storage, row, &now).await?;
+    let facts = card_facts(dir, storage, row, &now).await?;
     let text = std::fs::read_to_string(file)
         .with_context(|| format!("reading the card {}", file.display()))?;
     let refused = || format!("{}: nothing was published", file.display());
-    let Draft { card, warnings } = draft(&text, facts, row).with_context(refused)?;
+    let Draft { card, warnings } = draft_card(&text, facts, row).with_context(refused)?;
     warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     let before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
     warn_of_shown(&before, Some(&card));
-    let by_studies = read_by_studies(storage, &before, &card).await?;
+    let by_studies = study_exposure_warning(storage, &before, &card).await?;
     by_studies.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
-    println!(
-        "The aggregator gets it from the running daemon and shows it to its users"
-    );
+    println!("The aggregator gets it from the running daemon and shows it to its users");
     if storage.retired().await?.contains_key(name) {
         println_hint!(
             "{name} is retired: nobody sees its card until `agency-node dataset retire --undo`"
@@ -115,19 +119,19 @@ pub(crate) struct Draft {
 }
 
 /// Returns the registration facts for a dataset's next card. Fails if the dataset is withdrawn.
-pub(crate) async fn facts(
+pub(crate) async fn card_facts(
     dir: &DataDir,
     storage: &Storage,
     row: &DatasetRow,
     now: &Now,
-) -> anyhow::Result<Facts> {
+) -> anyhow::Result<RegistrationFacts> {
     let name = &row.name;
     ensure!(
         !storage.withdrawn().await?.contains_key(name),
         "{name} is withdrawn, and nobody would see its card"
     );
-    let book = Book::replay(&storage.book().await?)?;
-    Ok(Facts {
+    let book = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    Ok(RegistrationFacts {
         agency: dir.config()?.agency,
         dataset: name.clone(),
         records: row.declared_records,
@@ -138,9 +142,13 @@ pub(crate) async fn facts(
 }
 
 /// Parses a card and checks it against the table.
-pub(crate) fn draft(text: &str, facts: Facts, row: &DatasetRow) -> anyhow::Result<Draft> {
+pub(crate) fn draft_card(
+    text: &str,
+    facts: RegistrationFacts,
+    row: &DatasetRow,
+) -> anyhow::Result<Draft> {
     let card = DatasetCard::from_toml(text, facts)?;
-    let warnings = look(&card, &records(row)?)?;
+    let warnings = check_against_table(&card, &records(row)?)?;
     Ok(Draft { card, warnings })
 }
 
@@ -151,8 +159,8 @@ pub(crate) async fn publish_card(
     now: &Now,
 ) -> anyhow::Result<String> {
     let (name, version, text) = (&card.facts.dataset, card.facts.version, card.to_canonical()?);
-    let outcome = format!("{name}: card {version} is published, {}", hash(&text));
-    note(storage, outcome.clone(), now).await?;
+    let outcome = format!("{name}: card {version} is published, {}", short_hash(&text));
+    audit_card_change(storage, outcome.clone(), now).await?;
     storage.publish_card(name, version, &text).await?;
     Ok(outcome)
 }
@@ -164,20 +172,20 @@ pub(crate) async fn withdraw_card(
     now: &Now,
 ) -> anyhow::Result<String> {
     let outcome = format!("{name} no longer has a card");
-    note(storage, outcome.clone(), now).await?;
+    audit_card_change(storage, outcome.clone(), now).await?;
     storage.withdraw_card(name).await?;
     Ok(outcome)
 }
 
 /// Returns a card template for a table.
-pub(crate) fn form(row: &DatasetRow) -> anyhow::Result<String> {
+pub(crate) fn card_template(row: &DatasetRow) -> anyhow::Result<String> {
     let columns = records(row)?.columns().with_context(|| row.path.clone())?;
     Ok(skeleton::form(columns.as_deref()))
 }
 
 /// Warns about columns that the previous card (canonical text) hid and that jobs may now read.
 fn warn_of_shown(before: &str, now: Option<&DatasetCard>) {
-    let shown = shown_again(before, now);
+    let shown = unhidden_columns(before, now);
     if !shown.is_empty() {
         eprintln!(
             "warning: nothing hides these columns any more, and jobs may read them: {}. A card with `hidden = true` \
@@ -188,7 +196,7 @@ fn warn_of_shown(before: &str, now: Option<&DatasetCard>) {
 }
 
 /// Returns the columns that the previous card (canonical text) hid and the new one does not.
-pub(crate) fn shown_again(before: &str, now: Option<&DatasetCard>) -> Vec<String> {
+pub(crate) fn unhidden_columns(before: &str, now: Option<&DatasetCard>) -> Vec<String> {
     let hides = |card: &DatasetCard, name: &String| {
         card.columns.get(name).is_some_and(|column| column.hidden)
     };
@@ -199,7 +207,7 @@ pub(crate) fn shown_again(before: &str, now: Option<&DatasetCard>) -> Vec<String
 
 /// Returns a warning about newly shown columns if there are approved studies without a column list, whose jobs may read
 /// everything on the card.
-pub(crate) async fn read_by_studies(
+pub(crate) async fn study_exposure_warning(
     storage: &Storage,
     before: &str,
     card: &DatasetCard,
@@ -231,7 +239,7 @@ pub(crate) async fn read_by_studies(
 
 /// Checks a card against the table. Missing columns are errors, and bounds that equal the records' extremes give
 /// warnings.
-fn look(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
+fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
     if card.columns.is_empty() {
         return Ok(Vec::new());
     }
@@ -243,22 +251,27 @@ fn look(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
     let read = card.columns.iter().filter(|(_, column)| known.is_none() || is_read(column));
     let read: Vec<String> = read.map(|(name, _)| name.clone()).collect();
     let has = |name: &String| known.as_ref().is_none_or(|known| known.contains(name));
-    let there: Vec<String> = read.into_iter().filter(has).collect();
-    let held = if there.is_empty() { Vec::new() } else { records.column_contents(&there)? };
-    let held: Vec<(&String, ColumnContent)> = there.iter().zip(held).collect();
+    let present: Vec<String> = read.into_iter().filter(has).collect();
+    let content =
+        if present.is_empty() { Vec::new() } else { records.column_contents(&present)? };
+    let content: Vec<(&String, ColumnContent)> = present.iter().zip(content).collect();
 
-    let empty = |name: &String| held.iter().any(|(other, held)| *other == name && !held.any);
+    let empty = |name: &String| {
+        content.iter().any(|(other, content)| *other == name && !content.has_values)
+    };
     let gone = card.columns.keys().filter(|name| !has(name) || (known.is_none() && empty(name)));
-    let mistakes: Vec<Mistake> = gone.map(|name| missing(name, known.as_deref())).collect();
+    let mistakes: Vec<Mistake> = gone.map(|name| missing_column(name, known.as_deref())).collect();
     if !mistakes.is_empty() {
-        return Err(CardError::of_card(mistakes).into());
+        return Err(CardError::from_card_mistakes(mistakes).into());
     }
-    let mut warnings = within_reach(card, records)?;
-    for (name, held) in held {
-        warnings.extend(card.columns.get(name).and_then(|column| unread(name, column, held)));
+    let mut warnings = exposure_warnings(card, records)?;
+    for (name, content) in content {
+        warnings.extend(
+            card.columns.get(name).and_then(|column| unparsed_cells_warning(name, column, content)),
+        );
         let number = card.columns.get(name).and_then(|column| column.number.as_ref());
-        let Some((number, (least, most))) = number.zip(held.range) else { continue };
-        for (bound, typed, real) in [("min", number.min, least), ("max", number.max, most)] {
+        let Some((number, (smallest, largest))) = number.zip(content.range) else { continue };
+        for (bound, typed, real) in [("min", number.min, smallest), ("max", number.max, largest)] {
             if typed == real {
                 warnings.push(format!(
                     "columns.{name}.number: {bound} = {typed} is also an extreme of your records. If it was \
@@ -272,13 +285,17 @@ fn look(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
 }
 
 /// Returns a warning if most cells of a column do not have the card's type. They would silently count as missing.
-fn unread(name: &str, column: &ColumnCard, held: ColumnContent) -> Option<String> {
+fn unparsed_cells_warning(
+    name: &str,
+    column: &ColumnCard,
+    content: ColumnContent,
+) -> Option<String> {
     let (what, read, remedy) = match (&column.number, &column.date) {
-        (Some(_), _) => ("number", held.numbers, "decimal = \",\" or \".\""),
-        (_, Some(_)) => ("date", held.days, "date = \"DD.MM.YYYY\""),
+        (Some(_), _) => ("number", content.numbers, "decimal = \",\" or \".\""),
+        (_, Some(_)) => ("date", content.dates, "date = \"DD.MM.YYYY\""),
         _ => return None,
     };
-    let ColumnContent { cells, .. } = held;
+    let ColumnContent { cells, .. } = content;
     (2 * read < cells).then(|| {
         format!(
             "columns.{name}.{what}: of {cells} cells {read} are read as a {what}, and all others count as missing. \
@@ -290,28 +307,34 @@ fn unread(name: &str, column: &ColumnCard, held: ColumnContent) -> Option<String
 
 /// Returns warnings about hidden columns that jobs can read under another name, which the mapping exposes or the card
 /// shows.
-pub(super) fn within_reach(card: &DatasetCard, records: &Records) -> anyhow::Result<Vec<String>> {
+pub(super) fn exposure_warnings(
+    card: &DatasetCard,
+    records: &Records,
+) -> anyhow::Result<Vec<String>> {
     // A format without a header has no known columns.
     let known = records.columns()?;
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
     let hidden: BTreeSet<String> = hidden.map(|(name, _)| column_key(name)).collect();
     let made_of = |(name, column): (&String, &ColumnCard)| {
-        let mut inputs = records.made_of(name);
+        let mut inputs = records.source_columns(name);
         inputs.retain(|input| !hidden.contains(&column_key(input)));
         (column.hidden && !inputs.is_empty()).then(|| (name.clone(), inputs))
     };
     let mut made_of: Vec<(String, Vec<String>)> = card.columns.iter().filter_map(made_of).collect();
     let inputs: BTreeSet<String> = made_of.iter().flat_map(|(_, inputs)| inputs).cloned().collect();
     let inputs: Vec<String> = inputs.into_iter().collect();
-    let there: BTreeSet<String> = match known {
+    let present: BTreeSet<String> = match known {
         Some(known) => known.iter().map(|name| column_key(name)).collect(),
         None if inputs.is_empty() => BTreeSet::new(),
         None => {
             let contents = inputs.iter().zip(records.column_contents(&inputs)?);
-            contents.filter(|(_, held)| held.any).map(|(name, _)| column_key(name)).collect()
+            contents
+                .filter(|(_, content)| content.has_values)
+                .map(|(name, _)| column_key(name))
+                .collect()
         }
     };
-    made_of.iter_mut().for_each(|(_, all)| all.retain(|one| there.contains(&column_key(one))));
+    made_of.iter_mut().for_each(|(_, all)| all.retain(|one| present.contains(&column_key(one))));
     made_of.retain(|(_, inputs)| !inputs.is_empty());
     let warning = |(name, inputs): (String, Vec<String>)| {
         format!(
@@ -322,7 +345,7 @@ pub(super) fn within_reach(card: &DatasetCard, records: &Records) -> anyhow::Res
     };
     let shown = card.columns.iter().filter(|(_, column)| !column.hidden);
     let of_hidden = shown.filter_map(|(name, _)| {
-        let mut inputs = records.made_of(name);
+        let mut inputs = records.source_columns(name);
         inputs.retain(|input| {
             column_key(input) != column_key(name) && hidden.contains(&column_key(input))
         });
@@ -336,7 +359,7 @@ pub(super) fn within_reach(card: &DatasetCard, records: &Records) -> anyhow::Res
     Ok(made_of.into_iter().map(warning).chain(of_hidden).collect())
 }
 
-fn missing(name: &str, known: Option<&[String]>) -> Mistake {
+fn missing_column(name: &str, known: Option<&[String]>) -> Mistake {
     let nearest = nearest(name, known.unwrap_or_default().iter().map(String::as_str));
     let problem = match nearest {
         Some(meant) => format!("the table has no such column; did you mean {meant:?}?"),
@@ -350,13 +373,13 @@ fn records(row: &DatasetRow) -> anyhow::Result<Records> {
 }
 
 /// Returns the hash prefix by which the node and the aggregator identify a card.
-fn hash(text: &str) -> String {
+fn short_hash(text: &str) -> String {
     hex::encode(card_digest(text.as_bytes()).0).chars().take(12).collect()
 }
 
 /// Records a card command in the audit log.
-async fn note(storage: &Storage, outcome: String, now: &Now) -> anyhow::Result<()> {
-    Ok(storage.record(&now.0, &done("dataset card", outcome), Change::None).await?)
+async fn audit_card_change(storage: &Storage, outcome: String, now: &Now) -> anyhow::Result<()> {
+    Ok(storage.record(&now.0, &command_event("dataset card", outcome), Change::None).await?)
 }
 
 #[cfg(test)]

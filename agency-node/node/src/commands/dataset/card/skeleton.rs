@@ -72,7 +72,7 @@ pub(crate) fn key(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tributary_job::catalogue::{DatasetCard, Facts};
+    use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
 
     use super::*;
 
@@ -80,7 +80,7 @@ mod tests {
     fn a_form_that_is_filled_in_is_a_card_with_every_column() {
         let columns = ["age", "größe in \"cm\"", "a\\b", "age", "", "\u{1b}[2J"].map(str::to_owned);
         let form = introduction("flights") + &form(Some(&columns));
-        let facts = || Facts {
+        let facts = || RegistrationFacts {
             agency: "nih".into(),
             dataset: "flights".into(),
             records: 1,

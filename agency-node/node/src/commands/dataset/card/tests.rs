@@ -1,7 +1,7 @@
 //! Cards are checked against the table, numbered, published and withdrawn, and nothing of them comes from records.
 
 use super::*;
-use crate::book::BudgetLimit;
+use crate::budget_ledger::BudgetLimit;
 use crate::commands::support::context::CommandContext;
 use crate::consent::{Approval, Decision};
 use crate::fixtures::steward::{offer, register, waiting};
@@ -14,11 +14,11 @@ const CARD: &str = "title = \"Visits\"\ndescription = \"Visits of patients\"\n\
 
 /// A node with a registered table `d`.
 async fn registered(table: &str) -> (tempfile::TempDir, DataDir) {
-    let (root, dir) = crate::fixtures::enrolled();
+    let (root, dir) = crate::fixtures::enrolled_data_dir();
     let path = root.path().join("t.csv");
     std::fs::write(&path, table).unwrap();
     let storage = dir.storage().await.unwrap();
-    let mut book = Book::replay(&[]).unwrap();
+    let mut book = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(4.0, 1e-6).unwrap();
     let entry = book.register("d", limit, &timestamp(), &dir.identity().unwrap()).unwrap();
     let row = DatasetRow {
@@ -36,7 +36,7 @@ async fn set(root: &tempfile::TempDir, dir: &DataDir, text: &str) -> Result<(), 
     let file = root.path().join("card.toml");
     std::fs::write(&file, text).unwrap();
     let action = CardAction { set: Some(file), ..CardAction::default() };
-    card(dir, "d", &action).await.map_err(|error| format!("{error:#}"))
+    run_card_action(dir, "d", &action).await.map_err(|error| format!("{error:#}"))
 }
 
 async fn published(dir: &DataDir) -> Option<DatasetCard> {
@@ -54,10 +54,12 @@ async fn a_card_gets_what_registration_says_and_a_number_of_its_own() {
     set(&root, &dir, &format!("{CARD}[columns.age]\nabout = \"Years\"\n")).await.unwrap();
     assert_eq!(published(&dir).await.unwrap().facts.version, 2);
     for show in [false, true] {
-        card(&dir, "d", &CardAction { show, ..CardAction::default() }).await.unwrap();
+        run_card_action(&dir, "d", &CardAction { show, ..CardAction::default() }).await.unwrap();
     }
     for _ in 0..2 {
-        card(&dir, "d", &CardAction { withdraw: true, ..CardAction::default() }).await.unwrap();
+        run_card_action(&dir, "d", &CardAction { withdraw: true, ..CardAction::default() })
+            .await
+            .unwrap();
         assert!(published(&dir).await.is_none());
     }
     set(&root, &dir, CARD).await.unwrap();
@@ -65,7 +67,7 @@ async fn a_card_gets_what_registration_says_and_a_number_of_its_own() {
     let recorded = dir.storage().await.unwrap().audit_lines().await.unwrap();
     assert_eq!(recorded.len(), 4, "once for each change");
     assert!(
-        card(&dir, "e", &CardAction::default())
+        run_card_action(&dir, "e", &CardAction::default())
             .await
             .unwrap_err()
             .to_string()
@@ -97,9 +99,9 @@ async fn columns_that_nothing_hides_any_more_are_named() {
         .await
         .unwrap();
     let now = published(&dir).await.unwrap();
-    assert_eq!(shown_again(&before, Some(&now)), ["sex"]);
-    assert_eq!(shown_again(&before, None), ["age", "sex"]);
-    assert_eq!(shown_again("", Some(&now)), [""; 0]);
+    assert_eq!(unhidden_columns(&before, Some(&now)), ["sex"]);
+    assert_eq!(unhidden_columns(&before, None), ["age", "sex"]);
+    assert_eq!(unhidden_columns("", Some(&now)), [""; 0]);
 }
 
 #[test]
@@ -126,7 +128,7 @@ fn a_hidden_column_that_jobs_can_read_by_its_name_in_the_file_is_named() {
             let records = Records::new(path, kind, Some(&mapping)).unwrap();
             let text = format!("{CARD}{columns}");
             let card = DatasetCard::from_toml(&text, facts_of_a()).unwrap();
-            let said = within_reach(&card, &records).unwrap();
+            let said = exposure_warnings(&card, &records).unwrap();
             let is_warned = said.iter().any(|line| line.contains("derives it from salary"));
             assert_eq!(is_warned, warned, "{file}: {said:?}");
         }
@@ -143,12 +145,14 @@ fn a_shown_column_that_the_mapping_makes_of_a_hidden_one_is_named() {
         let kind = crate::datasets::records::Kind::File;
         let records = Records::new(path.clone(), kind, Some(mapping)).unwrap();
         let card = DatasetCard::from_toml(&format!("{CARD}{columns}"), facts_of_a()).unwrap();
-        within_reach(&card, &records).unwrap().join("; ")
+        exposure_warnings(&card, &records).unwrap().join("; ")
     };
     let (rule, hides) =
         ("[columns.pay]\nexpr = \"salary / 12\"\n", "[columns.salary]\nhidden = true\n");
     let said = of(rule, &format!("{hides}[columns.pay]\n"));
-    assert!(said.contains("columns.pay: your mapping derives it from salary, which the card hides"));
+    assert!(
+        said.contains("columns.pay: your mapping derives it from salary, which the card hides")
+    );
     assert_eq!(of(rule, hides), "", "then it is hidden, too");
     assert!(of("[columns.salary]\nfrom = \"rent\"\n", hides).contains("from rent"));
 }
@@ -157,18 +161,19 @@ fn a_shown_column_that_the_mapping_makes_of_a_hidden_one_is_named() {
 #[tokio::test]
 async fn columns_that_approved_studies_get_by_a_new_card_are_named() {
     let (_root, dir, _) = waiting().await;
-    let context = CommandContext::of(dir.clone()).await.unwrap();
+    let context = CommandContext::from_dir(dir.clone()).await.unwrap();
     let jane = register(&context, "jane").await;
     let study = offer(&dir, |_| {}).await;
     let named = offer(&dir, |study| study.columns = vec!["x".into()]).await;
     let storage = dir.storage().await.unwrap();
     let card = |columns: &str| {
         let text = format!("{CARD}{columns}");
-        DatasetCard::from_toml(&text, Facts { dataset: "d".into(), ..facts_of_a() }).unwrap()
+        DatasetCard::from_toml(&text, RegistrationFacts { dataset: "d".into(), ..facts_of_a() })
+            .unwrap()
     };
     let (before, after) = (card("[columns.x]\n"), card("[columns.x]\n[columns.y]\n"));
     let before = before.to_canonical().unwrap();
-    assert_eq!(read_by_studies(&storage, &before, &after).await.unwrap(), None);
+    assert_eq!(study_exposure_warning(&storage, &before, &after).await.unwrap(), None);
     for hash in [&study, &named] {
         let times = ("2026-01-01T00:00:00Z", "2026-01-31T00:00:00Z");
         let approval = Approval::new(("a", hash), ("d", "any"), "jane", times);
@@ -181,15 +186,18 @@ async fn columns_that_approved_studies_get_by_a_new_card_are_named() {
         };
         context.record(&event, Change::Decide { job: hash, decision: &decision }).await.unwrap();
     }
-    let said = read_by_studies(&storage, &before, &after).await.unwrap().unwrap();
-    assert!(said.contains("without further approval: y. ") && said.contains(&study[..12]), "{said}");
+    let said = study_exposure_warning(&storage, &before, &after).await.unwrap().unwrap();
+    assert!(
+        said.contains("without further approval: y. ") && said.contains(&study[..12]),
+        "{said}"
+    );
     assert!(!said.contains(&named[..12]), "{said}");
     let same = after.to_canonical().unwrap();
-    assert_eq!(read_by_studies(&storage, &same, &after).await.unwrap(), None);
+    assert_eq!(study_exposure_warning(&storage, &same, &after).await.unwrap(), None);
 }
 
-fn facts_of_a() -> Facts {
-    Facts {
+fn facts_of_a() -> RegistrationFacts {
+    RegistrationFacts {
         agency: "a".into(),
         dataset: "d".into(),
         records: 1,
@@ -207,7 +215,7 @@ fn a_bound_that_stands_in_the_records_is_named() {
         std::fs::write(&path, table).unwrap();
         let records = Records::new(path, crate::datasets::records::Kind::File, None).unwrap();
         let card = DatasetCard::from_toml(&format!("{CARD}{columns}"), facts_of_a()).unwrap();
-        look(&card, &records).map_err(|error| error.to_string())
+        check_against_table(&card, &records).map_err(|error| error.to_string())
     };
     let table = "age,sex\n31,f\n17,m\n90,f\n";
     let age =

@@ -2,18 +2,20 @@
 
 use anyhow::{Context, bail, ensure};
 use tributary_job::catalogue::Study;
-use tributary_render::in_lines;
+use tributary_render::format_sections;
 
-use super::State;
-use super::approval::{Approved, Approving, Effect, Submission, draft, store};
+use super::RequestStatus;
+use super::approval::{ApprovalReceipt, ApprovalTerms, Effect, Submission, draft, store};
 use crate::approval::briefs;
 use crate::approval::steward_key::StewardKey;
-use crate::commands::support::context::{CommandContext, LEAST_PREFIX};
+use crate::commands::support::context::{CommandContext, MIN_HASH_PREFIX};
 use crate::commands::support::io::print_json;
 use crate::consent::brief::StudyBrief;
-use crate::consent::studies::{card_of, end_of, terms_of};
-use crate::consent::unseen::with_made;
-use crate::consent::{ANY_VERSION, Approval, Consent, Grounds, Standing, StudyCase, standing};
+use crate::consent::columns::with_derived_columns;
+use crate::consent::studies::{read_card, read_terms, study_end};
+use crate::consent::{
+    ANY_VERSION, Approval, ApprovalBasis, Consent, StudyCase, StudyStatus, study_status,
+};
 use crate::datasets::header;
 
 /// A study that was offered here.
@@ -28,8 +30,8 @@ pub struct OfferedStudy {
 
 impl OfferedStudy {
     /// Returns the study's status under the given consent state.
-    pub fn standing(&self, context: &CommandContext, consent: &Consent) -> Standing {
-        self.with_case(context, |case| standing(&context.policy.approval, consent, case))
+    pub fn status(&self, context: &CommandContext, consent: &Consent) -> StudyStatus {
+        self.with_case(context, |case| study_status(&context.policy.approval, consent, case))
     }
 
     /// Calls `judges` with the study's current facts.
@@ -44,7 +46,7 @@ impl OfferedStudy {
             agency: &context.config.agency,
             hash: &self.hash,
             study: &self.study,
-            terms: &terms_of(&context.cards, dataset),
+            terms: &read_terms(&context.cards, dataset),
             now: context.now.time(),
             dataset_version: &version,
             with_networks: false,
@@ -55,13 +57,16 @@ impl OfferedStudy {
     /// Builds the study's brief for the data steward.
     pub fn brief(&self, context: &CommandContext) -> StudyBrief {
         let dataset = &self.study.dataset;
-        let card = with_made(card_of(&context.cards, dataset), context.consent.made.get(dataset));
+        let card = with_derived_columns(
+            read_card(&context.cards, dataset),
+            context.consent.derived_columns.get(dataset),
+        );
         let decision = context.consent.decisions.get(&self.hash).cloned();
         let study = (self.hash.as_str(), &self.study);
         let (policy, consent) = (&context.policy.approval, &context.consent);
         let approvals = self.with_case(context, |case| case.approvals(policy, consent));
-        let sources = (&card, &context.book);
-        let brief = StudyBrief::of(
+        let sources = (&card, &context.ledger);
+        let brief = StudyBrief::new(
             study,
             context.aggregator(),
             sources,
@@ -79,7 +84,7 @@ impl OfferedStudy {
         let dataset = &self.study.dataset;
         let row = context.datasets.iter().find(|row| row.name == *dataset);
         let card = context.cards.get(dataset).map(String::as_str);
-        row.and_then(|row| header::problem(row, card)).into_iter().collect()
+        row.and_then(|row| header::column_problem(row, card)).into_iter().collect()
     }
 
     fn short(&self) -> &str {
@@ -87,33 +92,33 @@ impl OfferedStudy {
     }
 
     /// Returns the study's status as a request.
-    pub(crate) fn state(&self, context: &CommandContext) -> State {
-        let (state, why) = match self.standing(context, &context.consent) {
-            Standing::Approved { grounds: Grounds::Study { name, expires, .. }, .. }
-                if self.study.charter =>
-            {
+    pub(crate) fn state(&self, context: &CommandContext) -> RequestStatus {
+        let (state, why) = match self.status(context, &context.consent) {
+            StudyStatus::Approved {
+                grounds: ApprovalBasis::Study { name, expires, .. }, ..
+            } if self.study.charter => {
                 ("approved", format!("joined by the approval of {name} until {expires}"))
             }
-            Standing::Approved { grounds, .. } => ("approved", grounds.to_string()),
-            Standing::Waits(why) => ("waits", why),
-            Standing::Unreadable { why, .. } => ("approved", why),
-            Standing::Refused(why) if context.consent.has_ended(&self.hash) => ("over", why),
-            Standing::Refused(why) => ("denied", why),
-            Standing::Excluded(why) => ("excluded", why),
-            Standing::Over(why) => ("over", why),
+            StudyStatus::Approved { grounds, .. } => ("approved", grounds.to_string()),
+            StudyStatus::Pending(why) => ("waits", why),
+            StudyStatus::Unreadable { why, .. } => ("approved", why),
+            StudyStatus::Refused(why) if context.consent.has_ended(&self.hash) => ("over", why),
+            StudyStatus::Refused(why) => ("denied", why),
+            StudyStatus::Excluded(why) => ("excluded", why),
+            StudyStatus::Expired(why) => ("over", why),
         };
-        let name = match self.study.charter_of() {
+        let name = match self.study.charter_project() {
             Some(project) => format!("{project} ({})", self.study.title),
             None => self.study.title.clone(),
         };
         let (hash, first_seen) = (self.hash.clone(), self.first_seen.clone());
-        let (kind, dataset) = (self.study.word(), self.study.dataset.clone());
-        State { kind, hash, name, dataset, first_seen, state, why, asks: None }
+        let (kind, dataset) = (self.study.noun(), self.study.dataset.clone());
+        RequestStatus { kind, hash, name, dataset, first_seen, state, why, asks: None }
     }
 }
 
 /// All studies that can be read, the oldest first.
-pub async fn all(context: &CommandContext) -> anyhow::Result<Vec<OfferedStudy>> {
+pub async fn load_all(context: &CommandContext) -> anyhow::Result<Vec<OfferedStudy>> {
     let rows = context.storage.studies().await?.into_iter();
     let read = rows.filter_map(|row| {
         let study = row.read()?;
@@ -128,10 +133,11 @@ pub(crate) async fn find(
     context: &CommandContext,
     prefix: &str,
 ) -> anyhow::Result<Option<OfferedStudy>> {
-    if prefix.len() < LEAST_PREFIX {
+    if prefix.len() < MIN_HASH_PREFIX {
         return Ok(None);
     }
-    let mut found = all(context).await?.into_iter().filter(|study| study.hash.starts_with(prefix));
+    let mut found =
+        load_all(context).await?.into_iter().filter(|study| study.hash.starts_with(prefix));
     let Some(study) = found.next() else { return Ok(None) };
     let jobs = context.storage.requests().await?;
     ensure!(
@@ -142,8 +148,11 @@ pub(crate) async fn find(
 }
 
 /// Studies for the list: those that wait or are approved, or all.
-pub(super) async fn list(context: &CommandContext, every: bool) -> anyhow::Result<Vec<State>> {
-    let listed = all(context).await?.into_iter().map(|offered| offered.state(context));
+pub(super) async fn list(
+    context: &CommandContext,
+    every: bool,
+) -> anyhow::Result<Vec<RequestStatus>> {
+    let listed = load_all(context).await?.into_iter().map(|offered| offered.state(context));
     Ok(listed.filter(|row| every || !["denied", "over"].contains(&row.state)).collect())
 }
 
@@ -157,11 +166,11 @@ pub(super) fn show(
     if json {
         return print_json(&brief);
     }
-    let State { state, why, .. } = offered.state(context);
+    let RequestStatus { state, why, .. } = offered.state(context);
     println!("{}: {}", brief.asks.title, brief.asks.purpose);
-    print!("\n{}", in_lines(&briefs::study(&brief)));
+    print!("\n{}", format_sections(&briefs::study_sections(&brief)));
     let warnings = offered.warnings(context);
-    print!("\n{}", briefs::stands(state, &why, &offered.first_seen, &warnings));
+    print!("\n{}", briefs::status_section(state, &why, &offered.first_seen, &warnings));
     Ok(())
 }
 
@@ -170,8 +179,8 @@ pub(crate) async fn approve(
     context: &CommandContext,
     offered: &OfferedStudy,
     key: &StewardKey,
-    terms: Approving<'_>,
-) -> anyhow::Result<Approved> {
+    terms: ApprovalTerms<'_>,
+) -> anyhow::Result<ApprovalReceipt> {
     let approval = draft_for_study(context, offered, &key.name, terms).await?;
     submit_for_study(context, offered, Submission::with_key(approval, key)?).await
 }
@@ -181,19 +190,22 @@ pub(super) async fn draft_for_study(
     context: &CommandContext,
     offered: &OfferedStudy,
     steward: &str,
-    terms: Approving<'_>,
+    terms: ApprovalTerms<'_>,
 ) -> anyhow::Result<Approval> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
     let dataset = &study.dataset;
     // Project membership is independent of the dataset version, because the project's jobs have their own approvals.
-    let terms =
-        if study.charter { Approving { any_version: true, seen: None, ..terms } } else { terms };
+    let terms = if study.charter {
+        ApprovalTerms { any_version: true, expected_version: None, ..terms }
+    } else {
+        terms
+    };
     ensure!(
         !(study.charter && terms.own_networks),
         "--own-networks is for studies, and this is a project"
     );
     // An approval cannot outlast its study.
-    let end = end_of(study).context("the study has no end date")?;
+    let end = study_end(study).context("the study has no end date")?;
     draft(context, steward, (hash, dataset), terms, Some(end)).await
 }
 
@@ -202,37 +214,37 @@ pub(super) async fn submit_for_study(
     context: &CommandContext,
     offered: &OfferedStudy,
     submission: Submission,
-) -> anyhow::Result<Approved> {
+) -> anyhow::Result<ApprovalReceipt> {
     let Approval { steward, dataset, dataset_version, expires, own_networks, .. } =
         submission.approval.clone();
     let (study, any_version) = (&offered.study, dataset_version == ANY_VERSION);
     let note = store(context, submission, true, |signed, consent| {
         let (policy, before) = (&context.policy.approval, &context.consent);
-        let holds = offered.with_case(context, |case| case.check(policy, before, signed));
+        let holds = offered.with_case(context, |case| case.check_approval(policy, before, signed));
         let holds = holds.map_err(|error| error.to_string());
-        Ok(match offered.standing(context, consent) {
-            Standing::Approved { grounds: Grounds::Study { .. }, .. } => Effect::Decisive,
-            Standing::Approved { grounds, .. } => {
+        Ok(match offered.status(context, consent) {
+            StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => Effect::Decisive,
+            StudyStatus::Approved { grounds, .. } => {
                 Effect::Needless(format!("it needs no approval: {grounds}"))
             }
-            Standing::Excluded(why) => {
+            StudyStatus::Excluded(why) => {
                 bail!("{why}. No approval changes that, but another card does")
             }
-            Standing::Over(why) => bail!("the {} is over: {why}", study.word()),
-            Standing::Waits(why) if holds.is_ok() => Effect::TooFew(why),
-            Standing::Waits(why) | Standing::Unreadable { why, .. } | Standing::Refused(why) => {
-                Effect::Void(holds.err().unwrap_or(why))
-            }
+            StudyStatus::Expired(why) => bail!("the {} is over: {why}", study.noun()),
+            StudyStatus::Pending(why) if holds.is_ok() => Effect::TooFew(why),
+            StudyStatus::Pending(why)
+            | StudyStatus::Unreadable { why, .. }
+            | StudyStatus::Refused(why) => Effect::Void(holds.err().unwrap_or(why)),
         })
     });
     let note = note.await?;
-    if let Some(project) = study.charter_of() {
+    if let Some(project) = study.charter_project() {
         let words = format!(
             "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may spend epsilon {} together",
             offered.short(),
             study.epsilon
         );
-        return Ok(Approved { words, note });
+        return Ok(ApprovalReceipt { summary: words, note });
     }
     let words = format!(
         "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may spend epsilon {} together{}",
@@ -242,7 +254,7 @@ pub(super) async fn submit_for_study(
         study.epsilon,
         if own_networks { ", and use custom networks" } else { "" }
     );
-    Ok(Approved { words, note })
+    Ok(ApprovalReceipt { summary: words, note })
 }
 
 #[cfg(test)]

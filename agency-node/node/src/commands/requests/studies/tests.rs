@@ -4,27 +4,27 @@ use time::Duration;
 
 use super::*;
 use crate::commands::requests::decide::record_refusal;
-use crate::commands::requests::state_of;
-use crate::commands::requests::tests::{context, days, said as said_of_job};
+use crate::commands::requests::request_status;
+use crate::commands::requests::tests::{context, days, render as said_of_job};
 use crate::consent::Decision;
 use crate::data_dir::DataDir;
-use crate::engine::Record;
+use crate::engine::StateChange;
 use crate::fixtures::JOB;
 use crate::fixtures::questions::card;
 use crate::fixtures::steward::{offer, register, waiting, waiting_for};
 use crate::fixtures::studies::{canonical, study};
 use crate::state::storage::Durable as _;
 
-fn said(brief: &StudyBrief) -> String {
-    briefs::study(brief).iter().map(ToString::to_string).collect()
+fn render(brief: &StudyBrief) -> String {
+    briefs::study_sections(brief).iter().map(ToString::to_string).collect()
 }
 
 async fn found(context: &CommandContext, hash: &str) -> OfferedStudy {
     find(context, &hash[..8]).await.unwrap().unwrap()
 }
 
-fn thirty_days(any_version: bool) -> Approving<'static> {
-    Approving { expires: days(30), any_version, own_networks: false, seen: None }
+fn thirty_days(any_version: bool) -> ApprovalTerms<'static> {
+    ApprovalTerms { expires: days(30), any_version, own_networks: false, expected_version: None }
 }
 
 #[tokio::test]
@@ -39,8 +39,8 @@ async fn a_study_is_approved_until_its_end_at_most_and_revoked() {
     assert_eq!(study.state(&before).state, "waits");
     approve(&before, &study, &jane, thirty_days(false)).await.unwrap();
     let after = context(&dir).await;
-    match study.standing(&after, &after.consent) {
-        Standing::Approved { until, .. } => assert_eq!(Some(until), end_of(&study.study)),
+    match study.status(&after, &after.consent) {
+        StudyStatus::Approved { until, .. } => assert_eq!(Some(until), study_end(&study.study)),
         other => panic!("{other:?}"),
     }
     assert!(record_refusal(&after, &hash, "no", false).await.is_err(), "it is revoked, not denied");
@@ -63,8 +63,8 @@ async fn networks_that_jobs_bring_are_covered_only_if_the_steward_says_so() {
     for own_networks in [false, true] {
         let before = context(&dir).await;
         let study = found(&before, &hash).await;
-        let terms = Approving { own_networks, ..thirty_days(true) };
-        let said = approve(&before, &study, &jane, terms).await.unwrap().words;
+        let terms = ApprovalTerms { own_networks, ..thirty_days(true) };
+        let said = approve(&before, &study, &jane, terms).await.unwrap().summary;
         assert_eq!(said.contains("use custom networks"), own_networks, "{said}");
         let after = context(&dir).await;
         let why = study.state(&after).why;
@@ -80,7 +80,7 @@ async fn an_approval_that_would_not_hold_is_not_stored() {
     let jane = register(&context(&dir).await, "jane").await;
     let joe = register(&context(&dir).await, "joe").await;
     let hash = offer(&dir, |study| study.commercial = true).await;
-    let refused = async |key: &StewardKey, terms: Approving<'_>, words: &str| {
+    let refused = async |key: &StewardKey, terms: ApprovalTerms<'_>, words: &str| {
         let before = context(&dir).await;
         let study = found(&before, &hash).await;
         let error = approve(&before, &study, key, terms).await.unwrap_err().to_string();
@@ -88,8 +88,13 @@ async fn an_approval_that_would_not_hold_is_not_stored() {
         assert!(context(&dir).await.consent.decisions.is_empty(), "{words}");
     };
     refused(&joe, thirty_days(true), "may not approve").await;
-    refused(&jane, Approving { expires: days(41), ..thirty_days(true) }, "40 days").await;
-    refused(&jane, Approving { seen: Some("v0"), ..thirty_days(false) }, "review the request again").await;
+    refused(&jane, ApprovalTerms { expires: days(41), ..thirty_days(true) }, "40 days").await;
+    refused(
+        &jane,
+        ApprovalTerms { expected_version: Some("v0"), ..thirty_days(false) },
+        "review the request again",
+    )
+    .await;
     let published = card("x = { about = \"a number\" }").remove("d").unwrap();
     let terms = ("\"permission\":\"GRU\"", "\"modifiers\":[\"NCU\"],\"permission\":\"GRU\"");
     let restricted = published.replace(terms.0, terms.1);
@@ -111,8 +116,8 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
     let page = async |dir: &DataDir| {
         let context = context(dir).await;
         let request = context.request(&job).await.unwrap();
-        let brief = said_of_job(&context.brief(&context.read(&request).unwrap()));
-        (brief, state_of(&context, &request))
+        let brief = said_of_job(&context.brief(&context.parse_job(&request).unwrap()));
+        (brief, request_status(&context, &request))
     };
     let (brief, state) = page(&dir).await;
     assert!(brief.contains("It names a study that is not known here"), "{brief}");
@@ -125,7 +130,7 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
     dir.storage().await.unwrap().publish_card("d", 1, &card("")["d"]).await.unwrap();
     let context = context(&dir).await;
     let study = found(&context, &hash).await;
-    let text = said(&study.brief(&context));
+    let text = render(&study.brief(&context));
     for words in [
         "person                         researcher/ada",
         "research of any kind",
@@ -149,7 +154,7 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
     let columns = "x = { about = \"a number\" }, y = { hidden = true }";
     dir.storage().await.unwrap().publish_card("d", 2, &card(columns)["d"]).await.unwrap();
     let after = self::context(&dir).await;
-    let text = said(&found(&after, &hash).await.brief(&after));
+    let text = render(&found(&after, &hash).await.brief(&after));
     let wanted = "  x, Y\n  ATTENTION: your card hides Y, which the study does not change\n";
     assert!(text.contains(wanted), "{text}");
     // An unknown hash is not an error, because it may belong to a job.
@@ -164,7 +169,7 @@ async fn a_study_that_its_requester_has_closed_is_over_and_nobody_approves_it() 
     let (by, reason) = ("the aggregator".to_owned(), "researcher/ada has closed it".to_owned());
     let decision =
         Decision::Denied { by, at: "2026-01-01T00:00:00Z".to_owned(), reason, message: None };
-    let ended = Record::StudyEnded { study: hash.clone(), decision, forgotten: Vec::new() };
+    let ended = StateChange::StudyEnded { study: hash.clone(), decision, forgotten: Vec::new() };
     context(&dir).await.storage.persist(&ended).await.unwrap();
     let after = context(&dir).await;
     let study = found(&after, &hash).await;
@@ -182,13 +187,14 @@ async fn a_study_that_is_refused_ends_its_jobs_for_good() {
     let jane = register(&context(&dir).await, "jane").await;
     let before = context(&dir).await;
     let manifest = before.request(&job).await.unwrap().manifest;
-    let accepted = Record::Accepted { entry: None, job: job.clone(), manifest };
+    let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
     before.storage.persist(&accepted).await.unwrap();
     approve(&before, &found(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
     record_refusal(&context(&dir).await, &hash, "another purpose", true).await.unwrap();
     let after = context(&dir).await;
     approve(&after, &found(&after, &hash).await, &jane, thirty_days(true)).await.unwrap();
     let after = context(&dir).await;
-    let State { state, why, .. } = state_of(&after, &after.request(&job).await.unwrap());
+    let RequestStatus { state, why, .. } =
+        request_status(&after, &after.request(&job).await.unwrap());
     assert!(state == "denied" && why.contains("its study"), "{state}: {why}");
 }

@@ -30,7 +30,7 @@ impl Examination<'_> {
         };
         let Some(fetched) = fetched else { return self.count_pins(report, consent) };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        if let Some(skew) = crate::session::skew(now, fetched.unix_seconds) {
+        if let Some(skew) = crate::session::skew_warning(now, fetched.unix_seconds) {
             report.problem("clock", skew, SET_CLOCK);
         }
         match CheckedRoster::new(fetched, self.dir, self.config) {

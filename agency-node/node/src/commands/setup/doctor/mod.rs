@@ -10,8 +10,8 @@ use std::path::Path;
 use tributary_daemon::doctor::{DoctorOptions, Report};
 use tributary_process::shell::quoted;
 
-use crate::book::Book;
-use crate::commands::Dir;
+use crate::budget_ledger::BudgetLedger;
+use crate::commands::DataDirArg;
 use crate::commands::settings::check;
 use crate::commands::status::daemon::Daemon;
 use crate::commands::support::context;
@@ -24,7 +24,7 @@ use crate::policy::Policy;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Doctor {
     #[command(flatten)]
-    dir: Dir,
+    dir: DataDirArg,
     #[command(flatten)]
     options: DoctorOptions,
 }
@@ -102,9 +102,9 @@ impl Examination<'_> {
     /// The checks that need the signing key and the database.
     async fn check_state(&self, report: &mut Report) -> anyhow::Result<()> {
         self.dir.identity()?;
-        let storage = self.dir.storage_as_it_is().await?;
+        let storage = self.dir.storage_unchecked().await?;
         // A running daemon has checked both at its start, and may be writing them now.
-        if matches!(Daemon::of(self.dir)?, Daemon::Down(_)) {
+        if matches!(Daemon::probe(self.dir)?, Daemon::Down(_)) {
             if let Err(error) = self.dir.storage().await {
                 report.problem("budget-book", error, self.command("budget absorb BOOK"));
             }
@@ -115,7 +115,8 @@ impl Examination<'_> {
         if let (_, Some(problem)) = context::read_clock(&storage).await? {
             report.problem("clock", problem, self.command("clock accept"));
         }
-        let (book, consent) = (Book::replay(&storage.book().await?)?, storage.consent().await?);
+        let (book, consent) =
+            (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.consent().await?);
         self.check_datasets(report, &storage, &book, &consent).await?;
         self.check_operations(report);
         self.check_federation(report, &consent).await;
@@ -123,7 +124,7 @@ impl Examination<'_> {
     }
 
     async fn check_machine(&self, report: &mut Report) {
-        for warning in check::modes(self.dir, self.config).unwrap_or_default() {
+        for warning in check::file_mode_warnings(self.dir, self.config).unwrap_or_default() {
             report.note("file-mode", warning);
         }
         for problem in crate::desk::service::check(self.dir, self.config).await {
@@ -131,9 +132,9 @@ impl Examination<'_> {
         }
         let Some(policy) = self.policy else { return };
         let trainers = self.dir.trainers(self.config, self.config.trainer, policy);
-        match trainers.used(policy) {
+        match trainers.probe_devices(policy) {
             Ok(_) => {}
-            Err(problem) if trainers.are_needed() => {
+            Err(problem) if trainers.required_at_start() => {
                 report.problem("trainer", problem, edit(&self.dir.config_file()));
             }
             Err(problem) => {
@@ -143,13 +144,13 @@ impl Examination<'_> {
     }
 
     fn check_daemon(&self, report: &mut Report) {
-        match Daemon::of(self.dir) {
-            Ok(Daemon::Runs(DaemonStatus { connected: true, .. })) => {}
+        match Daemon::probe(self.dir) {
+            Ok(Daemon::Running(DaemonStatus { connected: true, .. })) => {}
             Ok(daemon @ Daemon::Down(_)) => {
-                report.problem("daemon", daemon.line(), self.command("serve"));
+                report.problem("daemon", daemon.summary(), self.command("serve"));
             }
             Ok(daemon) => {
-                report.problem("session", daemon.line(), self.command("status"));
+                report.problem("session", daemon.summary(), self.command("status"));
             }
             Err(error) => {
                 report.problem("daemon", error, self.command("check-config"));

@@ -7,7 +7,7 @@ use tributary_job::spec::PrivacyMode;
 use tributary_process::shell::quoted;
 
 use super::{Examination, edit};
-use crate::book::{Book, BudgetStatus, ProtectedUnit};
+use crate::budget_ledger::{BudgetLedger, BudgetStatus, ProtectedUnit};
 use crate::commands::setup::card::draft_path;
 use crate::commands::status::DatasetState;
 use crate::consent::Consent;
@@ -19,17 +19,17 @@ impl Examination<'_> {
         &self,
         report: &mut Report,
         storage: &Storage,
-        book: &Book,
+        book: &BudgetLedger,
         consent: &Consent,
     ) -> anyhow::Result<()> {
         let (mut datasets, cards) =
-            (DatasetState::all(self.dir, storage, book).await?, storage.cards().await?);
+            (DatasetState::load_all(self.dir, storage, book).await?, storage.cards().await?);
         datasets.retain(DatasetState::is_offered);
         if datasets.is_empty() {
             let fix = self.command("dataset add NAME --path FILE");
             report.problem("dataset", "no dataset is available to jobs", fix);
         }
-        for DatasetState { row, problem, beyond, budget, .. } in &datasets {
+        for DatasetState { row, problem, excess_rows: beyond, budget, .. } in &datasets {
             let name = &row.name;
             if let Some(problem) = problem {
                 let fix = self.command(&format!("dataset map {name} --redetect"));
@@ -84,10 +84,9 @@ impl Examination<'_> {
                 ("--show", format!("the card of {name} shows no column that a query could use"))
             }
             Some(Err(_)) => ("--new", format!("the card of {name} cannot be read")),
-            None => (
-                "--new",
-                format!("{name} has no card, so researchers cannot query its columns"),
-            ),
+            None => {
+                ("--new", format!("{name} has no card, so researchers cannot query its columns"))
+            }
         };
         let mut fix = format!("{} && {publish}", edit(&draft));
         if !draft.exists() {
@@ -140,7 +139,7 @@ impl Examination<'_> {
         let Some(policy) = self.policy else { return };
         let automatic = policy.approval.auto.as_ref().and_then(|auto| auto.operations.as_ref());
         for operation in Operation::ALL.into_iter().filter(|one| !policy.operations.contains(one)) {
-            let consequence = if operation.answers() {
+            let consequence = if operation.is_query() {
                 "no query or statistical analysis is answered"
             } else if automatic.is_some_and(|all| all.contains(&operation)) {
                 "its entry in [approval.auto] has no effect"

@@ -4,13 +4,13 @@
 //! <https://www.postgresql.org/docs/current/sql-syntax-lexical.html>.
 
 /// Strips a query's terminating semicolon and everything after it, so that it can be a subquery.
-pub(super) fn without_end(query: &str) -> &str {
+pub(super) fn without_terminator(query: &str) -> &str {
     let mut at = 0;
     while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
         if rest.starts_with(';') {
             return query.get(..at).unwrap_or(query);
         }
-        at += token(rest);
+        at += token_len(rest);
     }
     query
 }
@@ -19,7 +19,7 @@ pub(super) fn without_end(query: &str) -> &str {
 pub(super) fn without_order(query: &str) -> &str {
     let (mut at, mut depth, mut end, mut last) = (0, 0_i64, query.len(), ("", 0));
     while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
-        let word = rest.get(..token(rest)).unwrap_or(rest);
+        let word = rest.get(..token_len(rest)).unwrap_or(rest);
         let is = |known: &&str| word.eq_ignore_ascii_case(known);
         if ["limit", "offset", "fetch", "distinct"].iter().any(is) {
             return query;
@@ -37,7 +37,7 @@ pub(super) fn without_order(query: &str) -> &str {
 }
 
 /// Returns the byte length of the leading comment, string, word or character. An unterminated token extends to the end.
-fn token(text: &str) -> usize {
+fn token_len(text: &str) -> usize {
     let until = |from: usize, end: &str| {
         let found = text.get(from..).and_then(|rest| rest.find(end));
         found.map_or(text.len(), |at| from + at + end.len())
@@ -45,11 +45,11 @@ fn token(text: &str) -> usize {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     match text.as_bytes() {
         [b'-', b'-', ..] => until(2, "\n"),
-        [b'/', b'*', ..] => comment(text),
+        [b'/', b'*', ..] => comment_len(text),
         // An embedded quote is doubled, which scans as two adjacent strings.
         [b'\'', ..] => until(1, "'"),
         [b'"', ..] => until(1, "\""),
-        [b'e' | b'E', b'\'', ..] => escaped(text),
+        [b'e' | b'E', b'\'', ..] => escape_string_len(text),
         [b'$', ..] => {
             let tag = until(1, "$");
             let is_tag = |tag: &str| tag.chars().all(is_word) && !tag.starts_with(char::is_numeric);
@@ -68,7 +68,7 @@ fn token(text: &str) -> usize {
 }
 
 /// Returns the byte length of a block comment, which may be nested.
-fn comment(text: &str) -> usize {
+fn comment_len(text: &str) -> usize {
     let (mut depth, mut at) = (0usize, 0);
     while let Some(pair) = text.as_bytes().get(at..at + 2) {
         match pair {
@@ -88,7 +88,7 @@ fn comment(text: &str) -> usize {
 }
 
 /// Returns the byte length of an escape string such as `E'it\'s'`.
-fn escaped(text: &str) -> usize {
+fn escape_string_len(text: &str) -> usize {
     let mut bytes = text.bytes().enumerate().skip(2);
     while let Some((at, byte)) = bytes.next() {
         match byte {
@@ -132,10 +132,13 @@ mod tests {
             "SELECT 'never closed;",
             "",
         ] {
-            assert_eq!(without_end(whole), whole);
-            assert_eq!(without_end(&format!("{whole}\n")), format!("{whole}\n"));
+            assert_eq!(without_terminator(whole), whole);
+            assert_eq!(without_terminator(&format!("{whole}\n")), format!("{whole}\n"));
             if !whole.contains("never") {
-                assert_eq!(without_end(&format!("{whole}\n; -- it's all")), format!("{whole}\n"));
+                assert_eq!(
+                    without_terminator(&format!("{whole}\n; -- it's all")),
+                    format!("{whole}\n")
+                );
             }
         }
     }

@@ -114,7 +114,7 @@ impl Config {
         if self.client_cert.is_some() != self.client_key.is_some() {
             return Err("client_cert and client_key must be set together".into());
         }
-        let local = self.host.as_deref().is_none_or(tributary_daemon::machine::is_this_machine);
+        let local = self.host.as_deref().is_none_or(tributary_daemon::machine::is_loopback_host);
         if self.tls() == Tls::Off && !local {
             let problem = "tls = \"off\" sends records and password in the clear: only for a socket \
                            or a server on this machine";
@@ -124,7 +124,9 @@ impl Config {
             return Err("query is empty".into());
         }
         if !(1..=100_000).contains(&self.fetch_rows) || self.statement_timeout_seconds == 0 {
-            return Err("fetch_rows must be 1 to 100000, and statement_timeout_seconds at least 1".into());
+            return Err(
+                "fetch_rows must be 1 to 100000, and statement_timeout_seconds at least 1".into()
+            );
         }
         Ok(())
     }

@@ -10,31 +10,31 @@ use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, Column, ConnectOptions, Row as _};
 use tributary_daemon::tls_trust::system_authorities_pem;
 
-use super::command::without_end;
+use super::command::without_terminator;
 use super::config::{Config, Tls};
-use super::connection_errors::shown;
+use super::connection_errors::redacted_error;
 use super::types::Type;
 
 /// The connection timeout.
-const CONNECT: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Settings without a value from the environment.
-static PLAIN: OnceLock<PgConnectOptions> = OnceLock::new();
+static BASE_OPTIONS: OnceLock<PgConnectOptions> = OnceLock::new();
 
 /// Environment variables that sqlx turns into settings that cannot be unset.
-const LASTING: [&str; 4] = ["PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY"];
+const STICKY_VARIABLES: [&str; 4] = ["PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY"];
 
 /// Prevents environment variables from affecting what is read, because approvals are bound only to the registered file.
 /// The variables are restored for child processes.
 ///
 /// Call this first, while the program has only one thread.
 #[expect(unsafe_code, reason = "sqlx reads the environment, and has no other way to make settings")]
-pub fn forget_environment() {
-    let found = LASTING.map(|name| (name, std::env::var_os(name)));
+pub fn ignore_environment() {
+    let found = STICKY_VARIABLES.map(|name| (name, std::env::var_os(name)));
     let found = found.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
     // SAFETY: no other thread reads or changes the environment, since there is none yet.
     found.clone().for_each(|(name, _)| unsafe { std::env::remove_var(name) });
-    PLAIN.get_or_init(PgConnectOptions::new_without_pgpass);
+    BASE_OPTIONS.get_or_init(PgConnectOptions::new_without_pgpass);
     // SAFETY: as above.
     found.for_each(|(name, value)| unsafe { std::env::set_var(name, value) });
 }
@@ -43,7 +43,7 @@ pub fn forget_environment() {
 /// returns the column names and types.
 pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, Type)>), String> {
     let options = options(config)?;
-    let connecting = tokio::time::timeout(CONNECT, options.connect()).await;
+    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, options.connect()).await;
     let connection = connecting.map_err(|_| {
         "PostgreSQL: connecting took longer than 20 s: the server, or its connection pooler, is busy or unreachable"
             .to_owned()
@@ -56,7 +56,7 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
             true => ". The file names no password: set password_file or password_env",
             false => "",
         };
-        shown("connecting", &e) + hint
+        redacted_error("connecting", &e) + hint
     })?;
     let begin = format!(
         "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = '{}s'; \
@@ -65,28 +65,28 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
         config.statement_timeout_seconds
     );
     let begun = sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut connection).await;
-    begun.map_err(|e| shown("beginning to read", &e))?;
+    begun.map_err(|e| redacted_error("beginning to read", &e))?;
     let query = config.query.trim().trim_end_matches(';');
     // An unnamed prepared statement allows only one command, so a second one after a semicolon is rejected.
     let declare = format!("DECLARE records NO SCROLL CURSOR FOR {query}");
     let declared = sqlx::query(AssertSqlSafe(declare)).persistent(false).execute(&mut connection);
-    declared.await.map_err(|e| shown("the query", &e))?;
+    declared.await.map_err(|e| redacted_error("the query", &e))?;
     // This returns one row of NULLs without executing the query.
     let columns = format!(
         "SELECT q.* FROM (SELECT 1) AS one LEFT JOIN ({}\n) AS q ON false",
-        without_end(query)
+        without_terminator(query)
     );
     let columns = sqlx::raw_sql(AssertSqlSafe(columns)).fetch_one(&mut connection).await;
-    let columns = columns.map_err(|e| shown("the columns of the query", &e))?;
+    let columns = columns.map_err(|e| redacted_error("the columns of the query", &e))?;
     let columns = columns.columns().iter().map(|column| {
-        (column.name().to_owned(), Type::of(column.type_info().oid().map_or(0, |oid| oid.0)))
+        (column.name().to_owned(), Type::from_oid(column.type_info().oid().map_or(0, |oid| oid.0)))
     });
     Ok((connection, columns.collect()))
 }
 
 /// Builds the connection options from the file alone.
 fn options(config: &Config) -> Result<PgConnectOptions, String> {
-    let options = PLAIN.get_or_init(PgConnectOptions::new_without_pgpass).clone();
+    let options = BASE_OPTIONS.get_or_init(PgConnectOptions::new_without_pgpass).clone();
     let mut options = options
         .port(config.port)
         .database(&config.database)

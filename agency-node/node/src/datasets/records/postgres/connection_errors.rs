@@ -3,18 +3,18 @@
 use tributary_daemon::tls_trust;
 
 /// Formats an error without cell values, which the database's own message may quote.
-pub(super) fn shown(what: &str, error: &sqlx::Error) -> String {
+pub(super) fn redacted_error(action: &str, error: &sqlx::Error) -> String {
     let Some(database) = error.as_database_error() else {
         let problem = tls_trust::explain(error, "ca").unwrap_or_else(|| error.to_string());
-        return format!("PostgreSQL: {what}: {problem}");
+        return format!("PostgreSQL: {action}: {problem}");
     };
     let code = database.code().unwrap_or_default();
     // Connections, names, permissions, syntax, resources, interruptions.
     let harmless = ["08", "28", "3D", "3F", "42", "53", "55", "57", "58"];
     match code.get(..2) {
         Some(class) if harmless.contains(&class) => {
-            format!("PostgreSQL: {what}: {} (SQLSTATE {code})", database.message())
+            format!("PostgreSQL: {action}: {} (SQLSTATE {code})", database.message())
         }
-        _ => format!("PostgreSQL: {what}: SQLSTATE {code}; see the database's log for details"),
+        _ => format!("PostgreSQL: {action}: SQLSTATE {code}; see the database's log for details"),
     }
 }

@@ -9,7 +9,7 @@ mod command;
 mod config;
 mod connection;
 mod connection_errors;
-mod questions;
+mod query_pushdown;
 mod reader;
 mod snapshot;
 mod statement;
@@ -21,30 +21,30 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use tributary_data::DataError;
 use tributary_data::query::pushdown;
-use tributary_data::records::{Origin, places};
+use tributary_data::records::{Origin, column_positions};
 use tributary_data::source::{Row, Table};
 
 pub use self::config::{Config, Questions, Tls};
-pub use self::connection::forget_environment;
-use self::questions::Asked;
-use self::reader::{Ask, Failure};
-use self::snapshot::Fetched;
+pub use self::connection::ignore_environment;
+use self::query_pushdown::PushdownSession;
+use self::reader::{Failure, RowRequest};
+use self::snapshot::SnapshotOrigin;
 use self::types::Type;
 
 /// The user-facing name of this kind of source.
 const NAME: &str = "postgres";
 
 /// Maximum number of buffered row batches.
-const WAITING: usize = 2;
+const MAX_BUFFERED_BATCHES: usize = 2;
 
 /// The rows of a query. It starts when columns are selected, and holds one connection until the last row.
 pub struct Query {
     names: Vec<String>,
     types: Vec<Type>,
-    asks: SyncSender<Ask>,
+    requests: SyncSender<RowRequest>,
     batches: Receiver<Result<Vec<Row>, Failure>>,
     /// Whether the last statement failed while the connection stayed usable.
-    has_given_up: bool,
+    statement_failed: bool,
     batch: std::vec::IntoIter<Row>,
 }
 
@@ -60,19 +60,26 @@ impl Query {
     fn connect(config: Config) -> Result<Self, DataError> {
         let (columns_out, columns) = sync_channel(1);
         let (asks, asks_in) = sync_channel(1);
-        let (batches_out, batches) = sync_channel(WAITING);
+        let (batches_out, batches) = sync_channel(MAX_BUFFERED_BATCHES);
         let thread = std::thread::Builder::new().name("postgres".into());
         let run = move || reader::run(&config, &columns_out, &asks_in, &batches_out);
         thread.spawn(run).map_err(|e| DataError::Database(e.to_string()))?;
         let columns = columns.recv().unwrap_or_else(|_| Err(ENDED.into()));
         let (names, types) = columns.map_err(DataError::Database)?.into_iter().unzip();
-        Ok(Self { names, types, asks, batches, has_given_up: false, batch: Vec::new().into_iter() })
+        Ok(Self {
+            names,
+            types,
+            requests: asks,
+            batches,
+            statement_failed: false,
+            batch: Vec::new().into_iter(),
+        })
     }
 
     /// Requests the next set of rows from the reader thread.
-    fn ask(&mut self, ask: Ask) -> Result<(), DataError> {
-        self.has_given_up = false;
-        self.asks.try_send(ask).map_err(|_| DataError::Database(ENDED.into()))
+    fn request(&mut self, ask: RowRequest) -> Result<(), DataError> {
+        self.statement_failed = false;
+        self.requests.try_send(ask).map_err(|_| DataError::Database(ENDED.into()))
     }
 }
 
@@ -80,8 +87,8 @@ const ENDED: &str = "PostgreSQL: the reading thread ended unexpectedly";
 
 impl Table for Query {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let places = places(&self.names, columns)?;
-        self.ask(Ask::Columns(places))
+        let places = column_positions(&self.names, columns)?;
+        self.request(RowRequest::Columns(places))
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
@@ -94,8 +101,8 @@ impl Table for Query {
                 // An empty batch marks the end.
                 Ok(Ok(rows)) if rows.is_empty() => return Ok(false),
                 Ok(Ok(rows)) => self.batch = rows.into_iter(),
-                Ok(Err(Failure { text, is_given_up })) => {
-                    self.has_given_up = is_given_up;
+                Ok(Err(Failure { text, is_recoverable: is_given_up })) => {
+                    self.statement_failed = is_given_up;
                     return Err(DataError::Database(text));
                 }
                 Err(_) => return Err(DataError::Database(ENDED.into())),
@@ -122,7 +129,7 @@ impl Origin for Database {
     }
 
     fn fetch(&self, path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError> {
-        Ok(Some(Arc::new(Fetched::take(path)?)))
+        Ok(Some(Arc::new(SnapshotOrigin::take(path)?)))
     }
 
     fn database(&self, path: &Path) -> Result<Option<Box<dyn pushdown::Database>>, DataError> {
@@ -130,7 +137,7 @@ impl Origin for Database {
         if matches!(config.questions, None | Some(Questions::Rows)) {
             return Ok(None);
         }
-        Ok(Some(Box::new(Asked::open(config)?)))
+        Ok(Some(Box::new(PushdownSession::open(config)?)))
     }
 }
 

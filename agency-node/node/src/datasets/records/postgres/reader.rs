@@ -10,14 +10,14 @@ use tributary_data::source::Row;
 
 use super::config::Config;
 use super::connection::open;
-use super::connection_errors::shown;
+use super::connection_errors::redacted_error;
 use super::types::Type;
 
 /// Timeout for rolling back and closing.
-const CLOSE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Number of cells at which a batch is sent, if a researcher's query determines the row width.
-const CELLS: usize = 1 << 18;
+const MAX_BATCH_CELLS: usize = 1 << 18;
 
 /// Planner settings. The planner estimates one group per distinct number instead of per bucket, and would sort all
 /// rows. JIT-compiling a thousand sums takes longer than computing them, and no timeout interrupts it.
@@ -27,7 +27,7 @@ type Columns = SyncSender<Result<Vec<(String, Type)>, String>>;
 type Batches = SyncSender<Result<Vec<Row>, Failure>>;
 
 /// A request for rows.
-pub(super) enum Ask {
+pub(super) enum RowRequest {
     /// These columns of the query. This is the last request.
     Columns(Vec<usize>),
     /// A statement's rows through a cursor, with the timeout applied to each fetch. This is the last request.
@@ -40,12 +40,17 @@ pub(super) enum Ask {
 pub(super) struct Failure {
     pub(super) text: String,
     /// Whether the statement failed or timed out, without being cancelled and with the connection intact.
-    pub(super) is_given_up: bool,
+    pub(super) is_recoverable: bool,
 }
 
 /// Connects, reports the columns, and sends the rows of each request followed by an empty batch. The consumer stops
 /// early by dropping the receiver.
-pub(super) fn run(config: &Config, columns: &Columns, asks: &Receiver<Ask>, rows: &Batches) {
+pub(super) fn run(
+    config: &Config,
+    columns: &Columns,
+    requests: &Receiver<RowRequest>,
+    rows: &Batches,
+) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
@@ -64,20 +69,22 @@ pub(super) fn run(config: &Config, columns: &Columns, asks: &Receiver<Ask>, rows
     _ = columns.send(Ok(found));
     let mut reader = Reader { connection, config, rows };
     let last = loop {
-        match asks.recv() {
-            Ok(Ask::Statement(statement)) => {
+        match requests.recv() {
+            Ok(RowRequest::Statement(statement)) => {
                 let done = runtime.block_on(reader.statement(statement));
                 _ = rows.send(done.map(|()| Vec::new()));
             }
-            Ok(Ask::Cursor(statement)) => break Some(runtime.block_on(reader.cursor(&statement))),
-            Ok(Ask::Columns(places)) => {
-                break Some(runtime.block_on(reader.fetch("records", Some(&places))));
+            Ok(RowRequest::Cursor(statement)) => {
+                break Some(runtime.block_on(reader.cursor(&statement)));
+            }
+            Ok(RowRequest::Columns(column_indices)) => {
+                break Some(runtime.block_on(reader.fetch("records", Some(&column_indices))));
             }
             Err(_) => break None,
         }
     };
     // Disconnect before the final batch, because the next reader may need a pool's only connection.
-    runtime.block_on(leave(reader.connection));
+    runtime.block_on(disconnect(reader.connection));
     if let Some(done) = last {
         _ = rows.send(done.map(|()| Vec::new()));
     }
@@ -90,9 +97,13 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    async fn fetch(&mut self, cursor: &str, places: Option<&[usize]>) -> Result<(), Failure> {
+    async fn fetch(
+        &mut self,
+        cursor: &str,
+        column_indices: Option<&[usize]>,
+    ) -> Result<(), Failure> {
         let (next, mut count) = (format!("FETCH {} FROM {cursor}", self.config.fetch_rows), 0);
-        while self.send(next.clone(), places, &mut count).await? {}
+        while self.send(next.clone(), column_indices, &mut count).await? {}
         Ok(())
     }
 
@@ -106,9 +117,11 @@ impl Reader<'_> {
         self.send(PLANNING.to_owned(), None, &mut 0).await?;
         let done = self.send(statement, None, &mut 0).await;
         let back = sqlx::raw_sql("ROLLBACK TO SAVEPOINT asked").execute(&mut self.connection);
-        let back = tokio::time::timeout(CLOSE, back).await.is_ok_and(|back| back.is_ok());
-        done.map(drop)
-            .map_err(|failure| Failure { is_given_up: failure.is_given_up && back, ..failure })
+        let back = tokio::time::timeout(CLOSE_TIMEOUT, back).await.is_ok_and(|back| back.is_ok());
+        done.map(drop).map_err(|failure| Failure {
+            is_recoverable: failure.is_recoverable && back,
+            ..failure
+        })
     }
 
     /// Runs commands and forwards their rows, with the given columns or all. Returns whether there were rows and the
@@ -116,56 +129,57 @@ impl Reader<'_> {
     async fn send(
         &mut self,
         commands: String,
-        places: Option<&[usize]>,
+        column_indices: Option<&[usize]>,
         count: &mut u64,
     ) -> Result<bool, Failure> {
         let (begun, before, mut batch) = (Instant::now(), *count, Vec::<Row>::new());
         let limit = Duration::from_secs(self.config.statement_timeout_seconds.into());
-        let failure = |error| Failure::of(&error, begun.elapsed() >= limit);
+        let failure = |error| Failure::from_error(&error, begun.elapsed() >= limit);
         // The simple protocol: every value comes as text, whatever its type.
         let mut fetched = sqlx::raw_sql(AssertSqlSafe(commands)).fetch(&mut self.connection);
         while let Some(row) = fetched.next().await {
             // Flush only once a further row has arrived, so that a fetch's timeout does not run while its batch waits.
             let held = batch.len() * batch.first().map_or(0, Row::len);
             let is_full = batch.len() >= self.config.fetch_rows as usize
-                || (places.is_none() && held >= CELLS);
+                || (column_indices.is_none() && held >= MAX_BATCH_CELLS);
             if is_full && self.rows.send(Ok(std::mem::take(&mut batch))).is_err() {
                 return Ok(false);
             }
             *count += 1;
-            batch.push(row.and_then(|row| cells(&row, places, *count)).map_err(failure)?);
+            batch.push(row.and_then(|row| cells(&row, column_indices, *count)).map_err(failure)?);
         }
         Ok(*count > before && self.rows.send(Ok(batch)).is_ok())
     }
 }
 
 impl Failure {
-    fn of(error: &sqlx::Error, is_late: bool) -> Self {
+    fn from_error(error: &sqlx::Error, is_late: bool) -> Self {
         let code = error.as_database_error().and_then(|error| error.code());
         // Class 08 is a connection error. Class 57 is an operator's intervention or the timeout.
-        let is_given_up = code.is_some_and(|code| match code.get(..2) {
+        let is_recoverable = code.is_some_and(|code| match code.get(..2) {
             Some("08") => false,
             Some("57") => is_late && code == "57014",
             _ => true,
         });
-        Self { text: shown("reading", error), is_given_up }
+        Self { text: redacted_error("reading", error), is_recoverable }
     }
 }
 
 /// Rolls back and closes cleanly, so that a pool can reuse the server connection.
-async fn leave(mut connection: PgConnection) {
+async fn disconnect(mut connection: PgConnection) {
     let leaving = async {
         _ = sqlx::raw_sql("ROLLBACK").execute(&mut connection).await;
         _ = connection.close().await;
     };
-    _ = tokio::time::timeout(CLOSE, leaving).await;
+    _ = tokio::time::timeout(CLOSE_TIMEOUT, leaving).await;
 }
 
-fn cells(row: &PgRow, places: Option<&[usize]>, number: u64) -> Result<Row, sqlx::Error> {
-    let (mut out, width) = (Row::default(), places.map_or(row.len(), <[usize]>::len));
+fn cells(row: &PgRow, column_indices: Option<&[usize]>, number: u64) -> Result<Row, sqlx::Error> {
+    let (mut out, width) = (Row::default(), column_indices.map_or(row.len(), <[usize]>::len));
     out.start(number, width);
     for at in 0..width {
-        let place = places.and_then(|places| places.get(at)).copied().unwrap_or(at);
+        let place =
+            column_indices.and_then(|column_indices| column_indices.get(at)).copied().unwrap_or(at);
         let value = row.try_get_raw(place)?;
         if value.is_null() {
             continue;

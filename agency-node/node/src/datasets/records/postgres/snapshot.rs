@@ -11,21 +11,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use tributary_data::DataError;
-use tributary_data::records::{Origin, places};
+use tributary_data::records::{Origin, column_positions};
 use tributary_data::source::{Row, Table};
 use zeroize::Zeroizing;
 
-use super::reader::Ask;
+use super::reader::RowRequest;
 use super::{NAME, Query};
 
 /// Buffer size in bytes at which a chunk is written.
-const CHUNK: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// The length that marks a NULL cell. PostgreSQL limits real lengths to a quarter of it.
 const NULL: u32 = u32::MAX;
 
 /// A query's rows, to be read any number of times.
 #[derive(Debug)]
-pub struct Fetched(Arc<Snapshot>);
+pub struct SnapshotOrigin(Arc<Snapshot>);
 
 /// A query's rows.
 struct Snapshot {
@@ -42,7 +42,7 @@ impl fmt::Debug for Snapshot {
     }
 }
 
-impl Fetched {
+impl SnapshotOrigin {
     /// Reads the query that a file describes to its end.
     ///
     /// # Errors
@@ -50,8 +50,8 @@ impl Fetched {
     pub fn take(path: &Path) -> Result<Self, DataError> {
         let mut query = Query::open(path)?;
         let width = query.names.len();
-        query.ask(Ask::Columns((0..width).collect()))?;
-        let file = tempfile::tempfile().map_err(|e| no_room(&e))?;
+        query.request(RowRequest::Columns((0..width).collect()))?;
+        let file = tempfile::tempfile().map_err(|e| storage_error(&e))?;
         let mut secret = Zeroizing::new([0; 32]);
         let key = aws_lc_rs::rand::fill(&mut *secret)
             .and_then(|()| RandomizedNonceKey::new(&AES_256_GCM, &*secret));
@@ -61,33 +61,33 @@ impl Fetched {
         let (mut row, mut chunk, mut rows) = (Row::default(), Vec::new(), 0u64);
         while query.next(&mut row)? {
             for at in 0..width {
-                let text = row.whole_text(at);
+                let text = row.untrimmed_text(at);
                 let length = u32::try_from(text.len()).unwrap_or(NULL);
                 // An empty text is treated as NULL.
                 chunk.extend(if length == 0 { NULL } else { length }.to_le_bytes());
                 chunk.extend(text);
             }
             rows += 1;
-            if chunk.len() >= CHUNK {
-                snapshot.write(&mut chunk, rows).map_err(|e| no_room(&e))?;
+            if chunk.len() >= CHUNK_BYTES {
+                snapshot.write(&mut chunk, rows).map_err(|e| storage_error(&e))?;
                 rows = 0;
             }
         }
         if rows > 0 {
-            snapshot.write(&mut chunk, rows).map_err(|e| no_room(&e))?;
+            snapshot.write(&mut chunk, rows).map_err(|e| storage_error(&e))?;
         }
         Ok(Self(Arc::new(snapshot)))
     }
 }
 
-impl Origin for Fetched {
+impl Origin for SnapshotOrigin {
     fn name(&self) -> &'static str {
         NAME
     }
 
     fn open(&self, _path: &Path) -> Result<Box<dyn Table>, DataError> {
-        let (of, chunk, places) = (self.0.clone(), Vec::new(), Vec::new());
-        Ok(Box::new(Rows { of, at: 0, chunk, read: 0, left: 0, line: 0, places }))
+        let (snapshot, chunk, places) = (self.0.clone(), Vec::new(), Vec::new());
+        Ok(Box::new(Rows { snapshot, at: 0, chunk, read: 0, left: 0, line: 0, places }))
     }
 
     fn fetch(&self, _path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError> {
@@ -131,7 +131,7 @@ impl Snapshot {
 
 /// The rows of a snapshot as a table.
 struct Rows {
-    of: Arc<Snapshot>,
+    snapshot: Arc<Snapshot>,
     /// Where the next chunk is.
     at: u64,
     chunk: Vec<u8>,
@@ -145,16 +145,16 @@ struct Rows {
 
 impl Table for Rows {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        self.places = places(&self.of.names, columns)?;
+        self.places = column_positions(&self.snapshot.names, columns)?;
         Ok(())
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         if self.left == 0 {
-            if self.at >= self.of.bytes {
+            if self.at >= self.snapshot.bytes {
                 return Ok(false);
             }
-            let read = self.of.read(self.at, &mut self.chunk);
+            let read = self.snapshot.read(self.at, &mut self.chunk);
             (self.left, self.at) = read.map_err(|e| {
                 DataError::Database(format!("the temporary file with the rows cannot be read: {e}"))
             })?;
@@ -163,7 +163,7 @@ impl Table for Rows {
         self.left -= 1;
         self.line += 1;
         row.start(self.line, self.places.len());
-        for column in 0..self.of.names.len() {
+        for column in 0..self.snapshot.names.len() {
             let rest = self.chunk.get(self.read..).unwrap_or_default();
             let Some((length, rest)) = rest.split_first_chunk() else { break };
             self.read += length.len();
@@ -180,11 +180,11 @@ impl Table for Rows {
     }
 
     fn names(&self) -> Option<Vec<String>> {
-        Some(self.of.names.clone())
+        Some(self.snapshot.names.clone())
     }
 }
 
-fn no_room(error: &io::Error) -> DataError {
+fn storage_error(error: &io::Error) -> DataError {
     DataError::Database(format!(
         "cannot store the query's rows temporarily in {}: {error}. The variable TMPDIR names another folder for \
          temporary files",

@@ -5,7 +5,9 @@
 //! before any arithmetic. The operations match the node's, in the same order and in `float8`, so the results are
 //! bit-identical.
 
-use tributary_data::query::pushdown::{Classes, FINE, Factor, Periods, Selection, Wanted};
+use tributary_data::query::pushdown::{
+    Classes, FIXED_POINT_SCALE, Factor, Periods, ResultShape, Selection,
+};
 use tributary_job::query::TimeUnit;
 
 use super::command::without_order;
@@ -19,11 +21,11 @@ pub(super) struct Source<'a> {
 
 impl Source<'_> {
     /// The statement for a request.
-    pub(super) fn statement(&self, selection: &Selection, wanted: &Wanted) -> String {
+    pub(super) fn statement(&self, selection: &Selection, wanted: &ResultShape) -> String {
         let condition = self.condition(selection);
         let (columns, products) = match wanted {
-            Wanted::Groups { columns, products } => (columns, products),
-            Wanted::Rows(columns) => {
+            ResultShape::Groups { columns, products } => (columns, products),
+            ResultShape::Rows(columns) => {
                 let cells = list(columns.iter().map(|at| format!("c{at}")));
                 return format!("SELECT {cells} FROM {} WHERE {condition}", self.named(self.query));
             }
@@ -40,7 +42,7 @@ impl Source<'_> {
                 keys.push(key);
                 format!("v{}", keys.len() - 1)
             };
-            shown.push(self.class(*at, classes, &mut key));
+            shown.push(self.group_representative(*at, classes, &mut key));
         }
         let by = if keys.is_empty() { "()".to_owned() } else { list(1..=keys.len()) };
         let sums = products.iter().map(|factors| sum(factors));
@@ -76,10 +78,15 @@ impl Source<'_> {
 
     /// Returns the expression for a group's representative cell. `key` registers each grouping expression and returns
     /// its alias.
-    fn class(&self, at: usize, classes: &Classes, key: &mut dyn FnMut(String) -> String) -> String {
+    fn group_representative(
+        &self,
+        at: usize,
+        classes: &Classes,
+        key: &mut dyn FnMut(String) -> String,
+    ) -> String {
         let (cell, of) = (format!("c{at}"), self.type_of(at));
         match classes {
-            Classes::Texts => key(of.by_text(&cell)),
+            Classes::Texts => key(of.text_key(&cell)),
             Classes::Numbers { cuts, apart } => {
                 // PostgreSQL sorts NaN above all numbers.
                 let cuts = list(cuts.iter().map(|cut| format!("{cut:e}")));
@@ -94,7 +101,7 @@ impl Source<'_> {
                 format!("coalesce({}, {cut}::text)", key(own))
             }
             Classes::Moments { offsets, periods } => {
-                let clock = of.clock();
+                let clock = of.timestamp_type();
                 let [from, before] = [Classes::YEARS.start, Classes::YEARS.end].map(moment);
                 let within =
                     format!("{cell} >= '{from}'::{clock} AND {cell} < '{before}'::{clock}");
@@ -117,7 +124,7 @@ impl Source<'_> {
                         format!("{cuts}[{}]", period(format!("width_bucket({wall}, {cuts})")))
                     }
                     Periods::Every(unit) => {
-                        period(format!("date_trunc('{}', {wall})", name(*unit)))
+                        period(format!("date_trunc('{}', {wall})", unit_name(*unit)))
                     }
                 };
                 let own = key(format!("CASE WHEN NOT ({within}) THEN {cell} END"));
@@ -147,14 +154,14 @@ impl Source<'_> {
                 let of = self.type_of(*at);
                 // Every numeric type is symmetric around zero.
                 let high =
-                    of.at_most(-high).map(|bound| format!("c{at} <= {}", of.constant(-bound)));
+                    of.lower_bound(-high).map(|bound| format!("c{at} <= {}", of.constant(-bound)));
                 range([
-                    of.at_most(*low).map(|bound| format!("c{at} >= {}", of.constant(bound))),
+                    of.lower_bound(*low).map(|bound| format!("c{at} >= {}", of.constant(bound))),
                     high,
                 ])
             }
             Selection::Moments(at, from, before) => {
-                let clock = self.type_of(*at).clock();
+                let clock = self.type_of(*at).timestamp_type();
                 let end = |is: &str, end: i64| format!("c{at} {is} '{}'::{clock}", moment(end));
                 range([from.map(|from| end(">=", from)), before.map(|before| end("<", before))])
             }
@@ -166,14 +173,14 @@ impl Source<'_> {
 fn sum(factors: &[Factor]) -> String {
     let powers = factors.iter().flat_map(|of| vec![scaled(of); usize::from(of.power)]);
     let product = powers.collect::<Vec<_>>().join(" * ");
-    format!("sum(ceil({product} * {} - {})::int8)", float(FINE as f64), float(0.5))
+    format!("sum(ceil({product} * {} - {})::int8)", float(FIXED_POINT_SCALE as f64), float(0.5))
 }
 
 /// Scales a number from its bounds to `[-1, 1]`. `least` and `greatest` also turn NULL and NaN into numbers.
 fn scaled(Factor { column, middle, half, .. }: &Factor) -> String {
     let clamped =
         |of: String, most: f64| format!("least(greatest({of}, {}), {})", float(-most), float(most));
-    let far = clamped(format!("x{column}"), 4.0 * Factor::LARGEST);
+    let far = clamped(format!("x{column}"), 4.0 * Factor::MAX_BOUND);
     let distance = format!("({far} - {})", float(*middle));
     let scaled = clamped(format!("{distance} / {}", float(*half)), 1.0);
     // A smaller distance adds 0 to every sum, and its square may underflow. It can occur only if the midpoint is
@@ -185,7 +192,7 @@ fn scaled(Factor { column, middle, half, .. }: &Factor) -> String {
     }
 }
 
-fn name(unit: TimeUnit) -> &'static str {
+fn unit_name(unit: TimeUnit) -> &'static str {
     match unit {
         TimeUnit::Second => "second",
         TimeUnit::Minute => "minute",

@@ -5,7 +5,7 @@
 
 use tributary_data::query::pushdown::CellType;
 use tributary_value::calendar::Moment;
-use tributary_value::number::EXACT;
+use tributary_value::number::MAX_EXACT_INTEGER;
 
 /// The type of a column. For a domain, this is its base type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(super) enum Type {
 
 impl Type {
     /// Converts an OID of `pg_type.dat`. These never change.
-    pub(super) fn of(oid: u32) -> Self {
+    pub(super) fn from_oid(oid: u32) -> Self {
         match oid {
             20 | 21 | 23 => Self::Integer,
             700 => Self::Single,
@@ -54,7 +54,7 @@ impl Type {
 
     /// Returns an expression that compares as the cell's text does. Ordinary equality differs: 1.0 equals 1.00, and `a`
     /// may equal `A`.
-    pub(super) fn by_text(self, cell: &str) -> String {
+    pub(super) fn text_key(self, cell: &str) -> String {
         match self {
             Self::Integer | Self::Date | Self::Timestamp | Self::Instant | Self::Plain => {
                 cell.to_owned()
@@ -86,9 +86,11 @@ impl Type {
     }
 
     /// Returns a lower bound for all cells whose text is read as `low` or more, or `None` if the type has none.
-    pub(super) fn at_most(self, low: f64) -> Option<f64> {
+    pub(super) fn lower_bound(self, low: f64) -> Option<f64> {
         match self {
-            Self::Integer => (low > -EXACT).then(|| low.ceil().min(EXACT - 1.0)),
+            Self::Integer => {
+                (low > -MAX_EXACT_INTEGER).then(|| low.ceil().min(MAX_EXACT_INTEGER - 1.0))
+            }
             // Below every rounding between a cell, its text and a number, and within the range of each type.
             _ => Some(f64::from((low as f32).next_down())).filter(|bound| bound.is_finite()),
         }
@@ -103,7 +105,7 @@ impl Type {
     }
 
     /// Returns the timestamp type with which the column's cells are compared.
-    pub(super) fn clock(self) -> &'static str {
+    pub(super) fn timestamp_type(self) -> &'static str {
         if self == Self::Instant { "timestamptz" } else { "timestamp" }
     }
 }
@@ -115,7 +117,7 @@ pub(super) fn float(number: f64) -> String {
 
 /// Formats Unix seconds as a timestamp.
 pub(super) fn moment(seconds: i64) -> String {
-    Moment::of_seconds(seconds).to_string()
+    Moment::from_seconds(seconds).to_string()
 }
 
 /// A text as a constant of whatever type it is compared with. Reads the same under every setting.

@@ -8,20 +8,20 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use tributary_daemon::https::{settings, tls_settings};
-use tributary_daemon::machine::is_this_machine;
+use tributary_daemon::https::{base_agent_config, tls_settings};
+use tributary_daemon::machine::is_loopback_host;
 use tributary_daemon::tls_trust;
 use ureq::http::{Method, Request, StatusCode};
 use url::Url;
 use zeroize::Zeroizing;
 
-use super::errors::{BadCredentials, Explained};
+use super::errors::{BadCredentials, BucketError};
 
 /// Maximum response size in bytes, which exceeds any object or page of a listing.
-const LONGEST: u64 = 16 << 20;
+const MAX_RESPONSE_BYTES: u64 = 16 << 20;
 
 /// Timeouts for connecting and for a whole request.
-const PATIENCE: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(120)];
+const TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(120)];
 
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
@@ -35,9 +35,9 @@ impl Connector {
         const FORM: &str =
             "the endpoint must be an address like https://HOST:PORT; http:// only on this machine";
         let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
-        let is_here = endpoint.host_str().is_some_and(is_this_machine);
+        let is_here = endpoint.host_str().is_some_and(is_loopback_host);
         let is_bare = endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
-        let mut config = settings(PATIENCE[1]).timeout_connect(Some(PATIENCE[0]));
+        let mut config = base_agent_config(TIMEOUTS[1]).timeout_connect(Some(TIMEOUTS[0]));
         match endpoint.scheme() {
             "https" if is_bare => config = config.tls_config(tls_settings(authorities)?),
             "http" if is_bare && is_here => {}
@@ -57,15 +57,18 @@ impl Connector {
     ) -> Result<(StatusCode, Zeroizing<String>), ureq::Error> {
         let request = self.agent.post(self.endpoint.as_str());
         // Use the short timeout, because requests to the bucket wait for this one.
-        let request = request.config().timeout_global(Some(PATIENCE[0])).build();
+        let request = request.config().timeout_global(Some(TIMEOUTS[0])).build();
         let (head, body) = request.send_form(form.iter().copied())?.into_parts();
-        Ok((head.status, body.into_with_config().limit(LONGEST).read_to_string()?.into()))
+        Ok((
+            head.status,
+            body.into_with_config().limit(MAX_RESPONSE_BYTES).read_to_string()?.into(),
+        ))
     }
 
     /// Sends a request. The caller retries errors of kind `Request`, but not `Unknown`.
-    fn ask(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, HttpError> {
+    fn send_request(&self, request: Request<Vec<u8>>) -> Result<HttpResponse, HttpError> {
         let failed = |error: ureq::Error| match tls_trust::explain(&error, "objects_ca") {
-            Some(text) => HttpError::new(HttpErrorKind::Unknown, Explained::refused(text)),
+            Some(text) => HttpError::new(HttpErrorKind::Unknown, BucketError::refused(text)),
             None => HttpError::new(HttpErrorKind::Request, error),
         };
         let answer = match *request.method() {
@@ -73,13 +76,14 @@ impl Connector {
             _ => self.agent.run(request),
         };
         let (head, body) = answer.map_err(failed)?.into_parts();
-        let mut body = body.into_with_config().limit(LONGEST).read_to_vec().map_err(failed)?;
+        let mut body =
+            body.into_with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(failed)?;
         if !head.status.is_success() {
-            let code = code_of(&String::from_utf8_lossy(&body));
+            let code = error_code(&String::from_utf8_lossy(&body));
             if let Some(refusal) = BadCredentials::from_code(&code) {
                 return Err(HttpError::new(HttpErrorKind::Unknown, refusal));
             }
-            if let Some(refusal) = Explained::from_code(&code) {
+            if let Some(refusal) = BucketError::from_code(&code) {
                 return Err(HttpError::new(HttpErrorKind::Unknown, refusal));
             }
             body = code.into_bytes();
@@ -109,14 +113,14 @@ impl HttpService for Connector {
         // is frozen.
         let (answer, answered) = tokio::sync::oneshot::channel();
         let thread = std::thread::Builder::new().name("bucket".to_owned());
-        let started = thread.spawn(move || drop(answer.send(connector.ask(request))));
+        let started = thread.spawn(move || drop(answer.send(connector.send_request(request))));
         started.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         answered.await.map_err(|ended| HttpError::new(HttpErrorKind::Unknown, ended))?
     }
 }
 
 /// Extracts only the error code, because the rest of the body may echo the request and its token.
-pub(super) fn code_of(body: &str) -> String {
+pub(super) fn error_code(body: &str) -> String {
     let code = body.split_once("<Code>").map_or("", |(_, code)| code);
     code.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '.').take(64).collect()
 }
@@ -151,6 +155,6 @@ mod tests {
         }
         let body =
             "<Error><Code>SignatureDoesNotMatch</Code><CanonicalRequest>token</CanonicalRequest>";
-        assert_eq!(code_of(body), "SignatureDoesNotMatch");
+        assert_eq!(error_code(body), "SignatureDoesNotMatch");
     }
 }

@@ -8,7 +8,7 @@ use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
 use zeroize::Zeroizing;
 
-use super::errors::Explained;
+use super::errors::BucketError;
 use super::web_identity::{RoleSession, WebIdentity};
 
 /// An access key.
@@ -135,10 +135,10 @@ impl CredentialProvider for Provider {
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let found = match self {
-            Self::Fixed(fixed) => fixed.validated().map_err(Explained::refused),
+            Self::Fixed(fixed) => fixed.validated().map_err(BucketError::refused),
             Self::File(file) => Credentials::from_file(file)
                 .and_then(|read| read.validated())
-                .map_err(Explained::refused),
+                .map_err(BucketError::refused),
             Self::Role(session) => session.credentials().await,
         };
         found.map_err(|error| object_store::Error::Generic { store: "S3", source: Box::new(error) })

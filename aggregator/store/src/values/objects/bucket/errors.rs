@@ -13,12 +13,12 @@ const ACCESS_ADVICE: &str = "Check that the bucket exists, and that the access k
 /// A failure whose text includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
-pub(super) struct Explained {
+pub(super) struct BucketError {
     pub(super) cause: FailureCause,
     pub(super) text: String,
 }
 
-impl Explained {
+impl BucketError {
     pub(super) fn refused(text: String) -> Self {
         Self { cause: FailureCause::Refused, text }
     }
@@ -69,7 +69,7 @@ pub(super) fn credentials_problem(error: &Error) -> Option<String> {
 
 /// The cause and the remedy of any other error.
 pub(super) fn failure(error: Error) -> Failure {
-    if let Some(explained) = find::<Explained>(&error) {
+    if let Some(explained) = find::<BucketError>(&error) {
         return (explained.cause, explained.text.clone());
     }
     match error {
@@ -80,7 +80,7 @@ pub(super) fn failure(error: Error) -> Failure {
         }
         error => {
             let advice = "Check its server, and `objects_endpoint`, `objects_region` and `objects_ca` under [store]";
-            (FailureCause::Away, format!("{error}. {advice}"))
+            (FailureCause::Unreachable, format!("{error}. {advice}"))
         }
     }
 }

@@ -23,7 +23,7 @@ pub use self::web_identity::WebIdentity;
 
 use self::connector::Connector;
 use self::credentials::{Provider, is_word};
-use super::{Failure, Name, parsed};
+use super::{Failure, Name, parse_name};
 use crate::failure_cause::FailureCause;
 
 /// A bucket's connection settings.
@@ -88,7 +88,9 @@ impl Bucket {
             let setting = "aws_server_side_encryption".parse().map_err(|e: Error| e.to_string())?;
             if let Some(key) = kms_key {
                 if !is_word(&key) {
-                    return Err("the KMS key must be an ID, an ARN or an alias, without spaces".into());
+                    return Err(
+                        "the KMS key must be an ID, an ARN or an alias, without spaces".into()
+                    );
                 }
                 client = client.with_sse_kms_encryption(key);
             }
@@ -101,15 +103,15 @@ impl Bucket {
     }
 
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), Failure> {
-        self.explained(self.client.put(&self.path(key), bytes.into()).await).await.map(drop)
+        self.explain_failure(self.client.put(&self.path(key), bytes.into()).await).await.map(drop)
     }
 
     pub(super) async fn read(&self, key: &str) -> Result<Option<Vec<u8>>, Failure> {
         match self.client.get(&self.path(key)).await {
             Err(Error::NotFound { .. }) => Ok(None),
             found => {
-                let bytes = self.explained(found).await?.bytes().await;
-                Ok(Some(self.explained(bytes).await?.into()))
+                let bytes = self.explain_failure(found).await?.bytes().await;
+                Ok(Some(self.explain_failure(bytes).await?.into()))
             }
         }
     }
@@ -117,7 +119,7 @@ impl Bucket {
     pub(super) async fn delete(&self, key: &str) -> Result<(), Failure> {
         match self.without_retries.delete(&self.path(key)).await {
             Err(Error::NotFound { .. }) => Ok(()),
-            done => self.explained(done).await,
+            done => self.explain_failure(done).await,
         }
     }
 
@@ -127,9 +129,9 @@ impl Bucket {
         loop {
             let options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
             let page = self.client.list_paginated(Some(&prefix), options).await;
-            let page = self.explained(page).await?;
+            let page = self.explain_failure(page).await?;
             let keys = page.result.objects.iter().map(|object| object.location.as_ref());
-            names.extend(keys.filter_map(|key: &str| parsed(key.strip_prefix(&prefix)?)));
+            names.extend(keys.filter_map(|key: &str| parse_name(key.strip_prefix(&prefix)?)));
             page_token = page.page_token;
             if page_token.is_none() {
                 return Ok(names);
@@ -141,7 +143,7 @@ impl Bucket {
         Path::from(format!("{}/{key}", self.prefix))
     }
 
-    async fn explained<T>(&self, done: Result<T, Error>) -> Result<T, Failure> {
+    async fn explain_failure<T>(&self, done: Result<T, Error>) -> Result<T, Failure> {
         if let Some(problem) = done.as_ref().err().and_then(errors::credentials_problem) {
             let remedy = self.credentials.on_refusal().await;
             return Err((FailureCause::Refused, format!("{problem}. {remedy}")));

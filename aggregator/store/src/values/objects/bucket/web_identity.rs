@@ -14,9 +14,9 @@ use tokio::sync::Mutex;
 use tributary_daemon::tls_trust;
 use zeroize::Zeroizing;
 
-use super::connector::{Connector, code_of};
+use super::connector::{Connector, error_code};
 use super::credentials::Credentials;
-use super::errors::Explained;
+use super::errors::BucketError;
 use crate::failure_cause::FailureCause;
 
 /// The pause after a failed renewal, while the earlier credentials are still valid.
@@ -59,14 +59,14 @@ impl RoleSession {
         Ok(Self { identity, connector, cached: Mutex::default() })
     }
 
-    pub(super) async fn credentials(&self) -> Result<Arc<AwsCredential>, Explained> {
+    pub(super) async fn credentials(&self) -> Result<Arc<AwsCredential>, BucketError> {
         self.credentials_at(OffsetDateTime::now_utc()).await
     }
 
     pub(super) async fn credentials_at(
         &self,
         now: OffsetDateTime,
-    ) -> Result<Arc<AwsCredential>, Explained> {
+    ) -> Result<Arc<AwsCredential>, BucketError> {
         let mut cached = self.cached.lock().await;
         if let Some(lease) = cached.as_ref().filter(|lease| now < lease.renew_at) {
             return Ok(lease.credentials.clone());
@@ -85,13 +85,13 @@ impl RoleSession {
         *self.cached.lock().await = None;
     }
 
-    async fn assume_role(&self, now: OffsetDateTime) -> Result<Lease, Explained> {
+    async fn assume_role(&self, now: OffsetDateTime) -> Result<Lease, BucketError> {
         let (identity, connector) = (self.identity.clone(), self.connector.clone());
         let asked = tokio::task::spawn_blocking(move || request(&identity, &connector, now)).await;
-        let lease = asked.unwrap_or_else(|ended| Err(Explained::refused(ended.to_string())));
-        lease.map_err(|Explained { cause, text }| {
+        let lease = asked.unwrap_or_else(|ended| Err(BucketError::refused(ended.to_string())));
+        lease.map_err(|BucketError { cause, text }| {
             let (role, service) = (&self.identity.role_arn, self.connector.origin());
-            Explained { cause, text: format!("assuming the role {role} at {service}: {text}") }
+            BucketError { cause, text: format!("assuming the role {role} at {service}: {text}") }
         })
     }
 }
@@ -100,9 +100,9 @@ fn request(
     identity: &WebIdentity,
     connector: &Connector,
     now: OffsetDateTime,
-) -> Result<Lease, Explained> {
-    let away = |text| Explained { cause: FailureCause::Away, text };
-    let token = read_token(&identity.token_file).map_err(Explained::refused)?;
+) -> Result<Lease, BucketError> {
+    let away = |text| BucketError { cause: FailureCause::Unreachable, text };
+    let token = read_token(&identity.token_file).map_err(BucketError::refused)?;
     let form = [
         ("Action", "AssumeRoleWithWebIdentity"),
         ("Version", "2011-06-15"),
@@ -112,22 +112,22 @@ fn request(
     ];
     let (status, body) = connector.post_form(&form).map_err(|error| {
         let unreachable = || away(format!("{error}. Check `objects_sts_endpoint` under [store]"));
-        tls_trust::explain(&error, "objects_ca").map_or_else(unreachable, Explained::refused)
+        tls_trust::explain(&error, "objects_ca").map_or_else(unreachable, BucketError::refused)
     })?;
     if status.is_server_error() {
-        return Err(away(format!("{status} {}. The token service is failing", code_of(&body))));
+        return Err(away(format!("{status} {}. The token service is failing", error_code(&body))));
     }
     if !status.is_success() {
-        return Err(Explained::refused(format!(
+        return Err(BucketError::refused(format!(
             "{status} {}. Check that the token in {} is current, and that the role's trust policy accepts its issuer, \
              audience and subject",
-            code_of(&body),
+            error_code(&body),
             identity.token_file.display()
         )));
     }
-    let incomplete = || Explained::refused("the answer has no complete credentials".to_owned());
+    let incomplete = || BucketError::refused("the answer has no complete credentials".to_owned());
     let (credentials, expires_at) = parse_answer(&body).ok_or_else(incomplete)?;
-    let credentials = credentials.validated().map_err(Explained::refused)?;
+    let credentials = credentials.validated().map_err(BucketError::refused)?;
     Ok(Lease { credentials, renew_at: now + (expires_at - now) / 2, expires_at })
 }
 

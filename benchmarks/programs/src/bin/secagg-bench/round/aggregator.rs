@@ -21,17 +21,17 @@ use tributary_transport::{
 use super::AggregatorProcessArgs;
 use super::hub::{FrameBytes, Hub};
 use super::plan::{self, Plan};
-use super::runner::{Measured, Runner};
+use super::runner::{RoundMeasurement, Runner};
 use super::session::{Event, NoEnrolment, Sessions};
 use super::watch::end_with_parent;
 use crate::federation::Federation;
 use crate::output::{self, Spread};
-use crate::usage::{Cpu, peak_rss_bytes};
+use crate::usage::{CpuTime, peak_rss_bytes};
 
 /// Capacity of the state machine's message queue, shared by all nodes, as in `aggregator serve`.
-const WAITING: usize = 16;
+const QUEUE_CAPACITY: usize = 16;
 /// Connection timeout. It is long because processes that share few cores respond late.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs the aggregator of a run and prints its line.
 ///
@@ -42,7 +42,7 @@ pub fn run(args: &AggregatorProcessArgs) -> Result<()> {
     let plan = Plan::read(&args.dir)?;
     let federation = plan.federation()?;
     let runtime = Builder::new_multi_thread().enable_all().build()?;
-    let (events, inbox) = mpsc::channel(WAITING);
+    let (events, inbox) = mpsc::channel(QUEUE_CAPACITY);
     let (stop, stopped) = oneshot::channel();
     let server = runtime.block_on(listen(&args.dir, &federation, events, stopped))?;
     let hub = Hub::new(inbox, runtime.handle().clone());
@@ -65,9 +65,9 @@ async fn listen(
     let domain = TrustDomain::default();
     let tls = ServerTls::new(&credentials, plan::authority(dir)?.as_str(), domain, revoked.list())?;
     let options = ServerOptions {
-        handshake_timeout: PATIENCE,
-        keep_alive_interval: PATIENCE,
-        keep_alive_timeout: PATIENCE,
+        handshake_timeout: TIMEOUT,
+        keep_alive_interval: TIMEOUT,
+        keep_alive_timeout: TIMEOUT,
         // All nodes are on this machine.
         max_handshakes_per_address: usize::MAX,
         ..ServerOptions::default()
@@ -82,31 +82,31 @@ async fn listen(
     };
     let routes = routes(NoEnrolment, sessions);
     let server = tokio::spawn(serve(listener, Arc::new(tls), routes, options, shutdown));
-    plan::announce(dir, &format!("https://{address}"))?;
+    plan::publish_endpoint(dir, &format!("https://{address}"))?;
     Ok(server)
 }
 
 fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Result<Value> {
     let size = federation.size.clone();
     let quorum = federation.roster.thresholds.quorum;
-    hub.gather(size.nodes)?;
+    hub.wait_for_nodes(size.nodes)?;
     let mut runner = Runner::new(plan, federation, hub, dir)?;
     let setup_s = runner.set_up()?;
     let warm_up = runner.round()?;
     let (up, down) = (runner.hub.up, runner.hub.down);
-    let (own_cpu, started) = (Cpu::of_process(), Instant::now());
+    let (own_cpu, started) = (CpuTime::current(), Instant::now());
     let rounds = (0..plan.rounds).map(|_| runner.round()).collect::<Result<Vec<_>>>()?;
     let wall = started.elapsed().as_secs_f64();
     let counted = rounds.len();
-    let aggregator = (Cpu::of_process() - own_cpu).per(counted);
-    let mut all_nodes = Cpu::default();
+    let aggregator = (CpuTime::current() - own_cpu).divided_by(counted);
+    let mut all_nodes = CpuTime::default();
     for pair in [&warm_up].into_iter().chain(&rounds).collect::<Vec<_>>().windows(2) {
         if let [before, after] = pair {
             all_nodes += after.nodes_cpu - before.nodes_cpu;
         }
     }
     let rounds_s: Vec<f64> = rounds.iter().map(|round| round.round_s).collect();
-    let median = |pick: &dyn Fn(&Measured) -> f64| -> f64 {
+    let median = |pick: &dyn Fn(&RoundMeasurement) -> f64| -> f64 {
         output::median(&rounds.iter().map(pick).collect::<Vec<_>>())
     };
     let names = warm_up.phases.keys();
@@ -128,7 +128,7 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
         "uploads": plan.uploads.get(),
         "threads": plan.threads.get(),
         "quorum": quorum,
-        "round_s": Spread::of(&rounds_s),
+        "round_s": Spread::from_times(&rounds_s),
         "rounds_s": rounds_s,
         "wall_s_per_round": wall / counted as f64,
         "phases": phases,
@@ -143,7 +143,7 @@ fn measure(plan: &Plan, federation: Federation, mut hub: Hub, dir: &Path) -> Res
         "control_bytes_up_per_node": control(up),
         "control_bytes_down_per_node": control(down),
         "bytes_are": "frames of the protocol, without envelope, HTTP/2 and TLS",
-        "cpu_s_per_round": {"aggregator": aggregator, "all_nodes": all_nodes.per(counted)},
+        "cpu_s_per_round": {"aggregator": aggregator, "all_nodes": all_nodes.divided_by(counted)},
         "transport": "mtls-loopback",
         "processes": u32::from(size.nodes) + 1,
         "max_abs_error": max_abs_error,

@@ -11,23 +11,23 @@ use tributary_launcher::AGGREGATOR_ALLOCATOR;
 use tributary_launcher::command::tail;
 
 /// Lines of a failed process's standard error that are shown.
-const TAIL: usize = 8;
+const TAIL_LINES: usize = 8;
 /// Maximum number of failed processes whose standard error is shown.
-const SHOWN: usize = 3;
+const MAX_SHOWN_FAILURES: usize = 3;
 /// Time to wait for further failures, because the first one observed may not be the cause.
-const AFTERMATH: std::time::Duration = std::time::Duration::from_millis(500);
+const FAILURE_GRACE_PERIOD: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Child processes, which are killed when this value is dropped.
 pub struct Children {
     program: PathBuf,
     dir: PathBuf,
-    all: Vec<One>,
+    all: Vec<ChildProcess>,
 }
 
 /// A process and how it ended.
-type Failed = (String, ExitStatus);
+type Failure = (String, ExitStatus);
 
-struct One {
+struct ChildProcess {
     name: String,
     child: Child,
     status: Option<ExitStatus>,
@@ -62,7 +62,7 @@ impl Children {
             .stderr(file("err")?)
             .spawn()
             .with_context(|| format!("cannot start {name}"))?;
-        self.all.push(One { name: name.to_owned(), child, status: None });
+        self.all.push(ChildProcess { name: name.to_owned(), child, status: None });
         Ok(())
     }
 
@@ -71,16 +71,16 @@ impl Children {
     /// # Errors
     /// If processes have failed. The error names them and includes the end of their standard error.
     pub fn check(&mut self) -> Result<bool> {
-        let first = self.look()?;
+        let first = self.poll_failures()?;
         if first.is_empty() {
-            return Ok(self.all.iter().any(|one| one.status.is_none()));
+            return Ok(self.all.iter().any(|process| process.status.is_none()));
         }
-        std::thread::sleep(AFTERMATH);
+        std::thread::sleep(FAILURE_GRACE_PERIOD);
         let then: Vec<_> =
-            self.look()?.into_iter().filter(|found| !first.contains(found)).collect();
-        let mut text = format!("a process failed\n{}", self.told(&first));
+            self.poll_failures()?.into_iter().filter(|found| !first.contains(found)).collect();
+        let mut text = format!("a process failed\n{}", self.format_failures(&first));
         if !then.is_empty() {
-            text = format!("{text}\nand after it\n{}", self.told(&then));
+            text = format!("{text}\nand after it\n{}", self.format_failures(&then));
         }
         bail!(text)
     }
@@ -96,14 +96,14 @@ impl Children {
 
     /// Returns the failed processes, likely causes first: nodes before the aggregator, and killed processes before
     /// those that exited.
-    fn look(&mut self) -> Result<Vec<Failed>> {
+    fn poll_failures(&mut self) -> Result<Vec<Failure>> {
         let mut failed = Vec::new();
-        for one in self.all.iter_mut().rev() {
-            if one.status.is_none() {
-                one.status = one.child.try_wait().context("cannot watch a process")?;
+        for process in self.all.iter_mut().rev() {
+            if process.status.is_none() {
+                process.status = process.child.try_wait().context("cannot watch a process")?;
             }
-            if let Some(status) = one.status.filter(|status| !status.success()) {
-                failed.push((one.name.clone(), status));
+            if let Some(status) = process.status.filter(|status| !status.success()) {
+                failed.push((process.name.clone(), status));
             }
         }
         failed.sort_by_key(|(_, status)| status.code().is_some());
@@ -111,14 +111,14 @@ impl Children {
     }
 
     /// Lists the failed processes, with the end of standard error for the first few.
-    fn told(&self, failed: &[Failed]) -> String {
+    fn format_failures(&self, failed: &[Failure]) -> String {
         let mut text = String::new();
         for (position, (name, status)) in failed.iter().enumerate() {
             text += &format!("{name}: {status}\n");
-            if position < SHOWN {
-                let said = fs::read(self.dir.join(format!("{name}.err"))).unwrap_or_default();
-                let said = String::from_utf8_lossy(&said);
-                text += &tail(&said, TAIL);
+            if position < MAX_SHOWN_FAILURES {
+                let stderr = fs::read(self.dir.join(format!("{name}.err"))).unwrap_or_default();
+                let stderr = String::from_utf8_lossy(&stderr);
+                text += &tail(&stderr, TAIL_LINES);
                 text.push('\n');
             }
         }
@@ -128,12 +128,12 @@ impl Children {
 
 impl Drop for Children {
     fn drop(&mut self) {
-        for one in &mut self.all {
+        for process in &mut self.all {
             // The process may already have exited.
-            let _ = one.child.kill();
+            let _ = process.child.kill();
         }
-        for one in &mut self.all {
-            let _ = one.child.wait();
+        for process in &mut self.all {
+            let _ = process.child.wait();
         }
     }
 }

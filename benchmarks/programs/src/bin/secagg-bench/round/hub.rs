@@ -15,7 +15,7 @@ use tributary_secagg::{NodeIndex, NodeMessage, NodeSet, ServerMessage, ServerOut
 use super::session::{Event, is_vector};
 
 /// A run counts as hung after this long without an event.
-const SILENCE: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Bytes of frames, without envelope, HTTP/2 and TLS.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
@@ -61,14 +61,16 @@ impl Hub {
     ///
     /// # Errors
     /// If a node disconnects or the wait times out.
-    pub fn gather(&mut self, nodes: u16) -> Result<()> {
+    pub fn wait_for_nodes(&mut self, nodes: u16) -> Result<()> {
         while self.outboxes.len() < usize::from(nodes) {
             match self.event()? {
                 Event::Opened(node, outbox) => {
                     let known = self.outboxes.insert(node, outbox);
                     ensure!(known.is_none(), "node {node} connected twice");
                 }
-                Event::Message(node, ..) => bail!("node {node} sent a message before the run started"),
+                Event::Message(node, ..) => {
+                    bail!("node {node} sent a message before the run started")
+                }
                 Event::Closed(node, why) => bail!("node {node} was lost: {why}"),
             }
         }
@@ -79,7 +81,7 @@ impl Hub {
     ///
     /// # Errors
     /// If a node is lost, or all are silent.
-    pub fn next(&mut self) -> Result<(NodeIndex, NodeMessage)> {
+    pub fn next_message(&mut self) -> Result<(NodeIndex, NodeMessage)> {
         match self.event()? {
             Event::Message(node, message, bytes) => {
                 self.up.count(bytes, 1, is_vector(message.kind()));
@@ -126,7 +128,7 @@ impl Hub {
     }
 
     fn event(&mut self) -> Result<Event> {
-        let next = async { timeout(SILENCE, self.events.recv()).await };
+        let next = async { timeout(IDLE_TIMEOUT, self.events.recv()).await };
         let event = self.runtime.block_on(next).context("timed out waiting for the nodes")?;
         event.context("the server has stopped")
     }

@@ -9,12 +9,12 @@ use tributary_secagg::{CHUNK_LANES, PackedSum, Scratch, Spool};
 use super::vectors::Arithmetic;
 
 /// Values smaller than this many bytes stay in memory, as in `aggregator serve`.
-const LONG: usize = 1 << 20;
+const SPILL_THRESHOLD: usize = 1 << 20;
 
 /// Scratch files in the folder of a run.
 pub fn scratch(dir: &Path) -> Scratch {
     let folder = ScratchFolder::new(dir, |error| eprintln!("a scratch file: {error}"));
-    Scratch::new(LONG, move || folder.file())
+    Scratch::new(SPILL_THRESHOLD, move || folder.file())
 }
 
 /// Parameters in float32.
@@ -25,11 +25,11 @@ pub struct Model {
 
 impl Model {
     /// Creates the initial model.
-    pub fn first(dim: u32, scratch: Scratch) -> Self {
+    pub fn initial(dim: u32, scratch: Scratch) -> Self {
         let mut bytes = scratch.spool(4 * dim as usize);
         for first in (0..dim).step_by(CHUNK_LANES) {
             let end = dim.min(first.saturating_add(CHUNK_LANES as u32));
-            push(&mut bytes, Arithmetic::first_model(first..end));
+            push(&mut bytes, Arithmetic::initial_model(first..end));
         }
         Self { scratch, bytes }
     }

@@ -17,15 +17,15 @@ use tributary_wire::v1::NodeFrame;
 
 use super::NodeProcessArgs;
 use super::plan::{self, Plan};
-use super::vectors::{Arithmetic, HandedIn};
+use super::vectors::{Arithmetic, NodeReport};
 use super::watch::end_with_parent;
-use crate::usage::{Cpu, peak_rss_bytes};
+use crate::usage::{CpuTime, peak_rss_bytes};
 use tributary_federation::secagg::party::{self, Party, Reply, Vectors};
 
 /// Capacity of the outgoing frame queue. The largest frame is one chunk.
-const WAITING: usize = 2;
+const QUEUE_CAPACITY: usize = 2;
 /// Connection timeout, the same as at the aggregator.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// This node's model and simulated update.
 struct Training {
@@ -42,15 +42,18 @@ struct Training {
 impl Vectors for Training {
     fn vector(&mut self, round: u32) -> party::Result<Lanes> {
         let (lanes, checks) =
-            self.arithmetic.hand_in(&self.parameters, &mut self.rng, self.spare.take());
-        let said = HandedIn { checks, cpu: Cpu::of_process(), peak_rss_bytes: peak_rss_bytes() };
-        plan::write_json(&plan::handed_in(&self.dir, self.node, round), &said)
-            .map_err(party::stopped)?;
+            self.arithmetic.quantise_parameters(&self.parameters, &mut self.rng, self.spare.take());
+        let report =
+            NodeReport { checks, cpu: CpuTime::current(), peak_rss_bytes: peak_rss_bytes() };
+        plan::write_json(&plan::report_path(&self.dir, self.node, round), &report)
+            .map_err(party::trial_error)?;
         Ok(lanes)
     }
 
     fn opened(&mut self, sum: Lanes) -> party::Result<()> {
-        self.arithmetic.follow(&sum, &mut self.parameters, self.node).map_err(party::stopped)?;
+        self.arithmetic
+            .update_parameters(&sum, &mut self.parameters, self.node)
+            .map_err(party::trial_error)?;
         self.spare = Some(sum);
         Ok(())
     }
@@ -76,7 +79,8 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
         dir: dir.clone(),
         node: args.node,
         arithmetic,
-        parameters: arithmetic.stepped(Arithmetic::first_model(0..plan.size.dim), args.node),
+        parameters: arithmetic
+            .apply_local_step(Arithmetic::initial_model(0..plan.size.dim), args.node),
         rng: SecretRng::from_os()?,
         spare: None,
     };
@@ -84,15 +88,15 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
 
     let credentials = NodeCredentials::load(&dir.join(plan::name(args.node)))?;
     let options = ClientOptions {
-        connect_timeout: PATIENCE,
-        handshake_timeout: PATIENCE,
-        keep_alive_interval: PATIENCE,
-        keep_alive_timeout: PATIENCE,
+        connect_timeout: TIMEOUT,
+        handshake_timeout: TIMEOUT,
+        keep_alive_interval: TIMEOUT,
+        keep_alive_timeout: TIMEOUT,
         ..ClientOptions::default()
     };
     let endpoint = plan::endpoint(dir).context("the aggregator has no address")?;
     let channel = connect(&endpoint, &credentials, &options).await?;
-    let (to_server, outgoing) = mpsc::channel::<NodeFrame>(WAITING);
+    let (to_server, outgoing) = mpsc::channel::<NodeFrame>(QUEUE_CAPACITY);
     to_server.send(hello().into()).await.context("no connection")?;
     let mut client = federation_client(channel);
     let mut incoming = client.session(ReceiverStream::new(outgoing)).await?.into_inner();
@@ -127,5 +131,5 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
 
 fn hello() -> FromNode {
     let hello = tributary_tests::session::hello(PROTOCOL_VERSION);
-    FromNode::Hello(Hello { datasets: Vec::new(), book: None, ..hello })
+    FromNode::Hello(Hello { datasets: Vec::new(), ledger: None, ..hello })
 }

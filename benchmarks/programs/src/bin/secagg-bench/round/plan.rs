@@ -14,7 +14,7 @@ use tributary_transport::{
     AgencyName, CertificateAuthority, CertificateRequest, NodeCredentials, TrustDomain,
 };
 
-use crate::federation::{Federation, Size};
+use crate::federation::{Federation, RoundSize};
 
 /// Validity of the run's certificates.
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -28,7 +28,7 @@ const ENDPOINT: &str = "endpoint";
 pub struct Plan {
     /// Number of nodes, vector length and lane width.
     #[command(flatten)]
-    pub size: Size,
+    pub size: RoundSize,
     /// Number of timed rounds, after one warm-up.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
@@ -105,7 +105,7 @@ pub fn name(node: u16) -> String {
 }
 
 /// Parses a node's index from its name.
-pub fn node_of(name: &AgencyName) -> Option<u16> {
+pub fn parse_node_index(name: &AgencyName) -> Option<u16> {
     name.as_str().strip_prefix("node-")?.parse().ok()
 }
 
@@ -121,7 +121,7 @@ pub fn authority(dir: &Path) -> Result<String> {
 ///
 /// # Errors
 /// If it cannot be written.
-pub fn announce(dir: &Path, endpoint: &str) -> Result<()> {
+pub fn publish_endpoint(dir: &Path, endpoint: &str) -> Result<()> {
     replace(&dir.join(ENDPOINT), endpoint.as_bytes())
 }
 
@@ -131,7 +131,7 @@ pub fn endpoint(dir: &Path) -> Option<String> {
 }
 
 /// Returns the path of a node's report on its contribution to a round.
-pub fn handed_in(dir: &Path, node: u16, round: u32) -> PathBuf {
+pub fn report_path(dir: &Path, node: u16, round: u32) -> PathBuf {
     dir.join(name(node)).join(format!("round-{round}.json"))
 }
 

@@ -14,14 +14,14 @@ use tributary_secagg::{
 use super::hub::Hub;
 use super::model::{self, Model};
 use super::plan::{self, Plan};
-use super::vectors::{Arithmetic, Checks, HandedIn};
+use super::vectors::{Arithmetic, Checksums, NodeReport};
 use crate::federation::Federation;
 use crate::output::timed;
-use crate::usage::Cpu;
-use tributary_federation::secagg::party::{Facts, state_of};
+use crate::usage::CpuTime;
+use tributary_federation::secagg::party::{RoundContext, state_from_sum};
 
 /// The measurements of one round.
-pub struct Measured {
+pub struct RoundMeasurement {
     /// Seconds from the opening to the certified result.
     pub round_s: f64,
     /// Seconds per phase.
@@ -33,7 +33,7 @@ pub struct Measured {
     /// Whether the sum matches the checksums that the nodes reported.
     pub exact: bool,
     /// Processor time of all nodes since their start, up to this round's vectors.
-    pub nodes_cpu: Cpu,
+    pub nodes_cpu: CpuTime,
     /// Highest peak memory of any node so far, in bytes.
     pub node_peak_rss_bytes: Option<u64>,
 }
@@ -45,7 +45,7 @@ pub struct Runner {
     federation: Federation,
     config: ServerConfig,
     base: RoundView,
-    at: Facts,
+    at: RoundContext,
     epoch: Option<EpochFacts>,
     arithmetic: Arithmetic,
     model: Model,
@@ -53,7 +53,7 @@ pub struct Runner {
 }
 
 /// A round in progress.
-struct Running {
+struct ActiveRound {
     machine: ServerRound,
     began: Instant,
     phase: ServerPhase,
@@ -75,8 +75,8 @@ impl Runner {
             federation.aggregator(plan.uploads, plan.threads)?.with_scratch(scratch.clone());
         let base = federation.view()?;
         let arithmetic = Arithmetic::new(&federation.size, base.lane_bits, plan.rounds);
-        let model = Model::first(federation.size.dim, scratch);
-        let (at, dir) = (Facts::START, dir.to_owned());
+        let model = Model::initial(federation.size.dim, scratch);
+        let (at, dir) = (RoundContext::START, dir.to_owned());
         Ok(Self { hub, federation, config, base, at, epoch: None, arithmetic, model, dir })
     }
 
@@ -95,7 +95,7 @@ impl Runner {
             if machine.is_complete() {
                 break;
             }
-            let (node, message) = self.hub.next()?;
+            let (node, message) = self.hub.next_message()?;
             outputs = machine.handle(node, message)?;
         }
         self.epoch = machine.facts().cloned();
@@ -114,14 +114,14 @@ impl Runner {
     ///
     /// # Errors
     /// On any deviation from a normal round, which would invalidate the measurement.
-    pub fn round(&mut self) -> Result<Measured> {
+    pub fn round(&mut self) -> Result<RoundMeasurement> {
         let epoch = self.epoch.as_ref().context("no epoch")?;
         let view = self.at.view(&self.base);
         let cohort = NodeSet::full(self.federation.size.nodes);
         let began = Instant::now();
         let (opened, machine_s) = timed(|| ServerRound::open(&self.config, epoch, view, cohort));
         let (machine, outputs) = opened?;
-        let mut running = Running {
+        let mut running = ActiveRound {
             phase: machine.phase(),
             machine,
             began,
@@ -131,28 +131,32 @@ impl Runner {
             opened: None,
             certified: None,
         };
-        self.carry_out(&mut running, outputs)?;
+        self.handle_outputs(&mut running, outputs)?;
         while running.certified.is_none() {
-            let (node, message) = self.hub.next()?;
+            let (node, message) = self.hub.next_message()?;
             let (outputs, seconds) = timed(|| running.machine.handle(node, message));
             running.machine_s += seconds;
-            running.tick();
-            self.carry_out(&mut running, outputs?)?;
+            running.record_phase_time();
+            self.handle_outputs(&mut running, outputs?)?;
         }
-        self.conclude(running)
+        self.finish_round(running)
     }
 
-    fn carry_out(&mut self, running: &mut Running, outputs: Vec<ServerOutput>) -> Result<()> {
+    fn handle_outputs(
+        &mut self,
+        running: &mut ActiveRound,
+        outputs: Vec<ServerOutput>,
+    ) -> Result<()> {
         for output in self.hub.send(outputs)? {
             match output {
                 ServerOutput::Opened { sum, sum_root, .. } => {
                     let error = self.model.apply(&self.arithmetic, &sum)?;
                     running.opened = Some((sum, error));
-                    let state = state_of(&sum_root);
+                    let state = state_from_sum(&sum_root);
                     let (more, seconds) = timed(|| running.machine.provide_state(state));
                     running.machine_s += seconds;
-                    running.tick();
-                    self.carry_out(running, more)?;
+                    running.record_phase_time();
+                    self.handle_outputs(running, more)?;
                 }
                 ServerOutput::Certified(quorum) => running.certified = Some(quorum),
                 other => bail!("round {} failed: {other:?}", self.at.round),
@@ -161,30 +165,39 @@ impl Runner {
         Ok(())
     }
 
-    fn conclude(&mut self, running: Running) -> Result<Measured> {
+    fn finish_round(&mut self, running: ActiveRound) -> Result<RoundMeasurement> {
         let round_s = running.began.elapsed().as_secs_f64();
         let round = self.at.round;
         let quorum = running.certified.context("no certificate")?;
         let (sum, error) = running.opened.context("no sum")?;
-        self.at = Facts { round: round + 1, state: quorum.state_hash, previous: quorum.digest() };
-        let (mut expected, mut nodes_cpu) = (Checks::default(), Cpu::default());
+        self.at =
+            RoundContext { round: round + 1, state: quorum.state_hash, previous: quorum.digest() };
+        let (mut expected, mut nodes_cpu) = (Checksums::default(), CpuTime::default());
         let mut node_peak_rss_bytes = None;
         for node in 0..self.federation.size.nodes {
-            let said: HandedIn = plan::read_json(&plan::handed_in(&self.dir, node, round))?;
-            self.arithmetic.add(&mut expected, &said.checks);
-            nodes_cpu += said.cpu;
-            node_peak_rss_bytes = node_peak_rss_bytes.max(said.peak_rss_bytes);
+            let report: NodeReport = plan::read_json(&plan::report_path(&self.dir, node, round))?;
+            self.arithmetic.add_checksums(&mut expected, &report.checks);
+            nodes_cpu += report.cpu;
+            node_peak_rss_bytes = node_peak_rss_bytes.max(report.peak_rss_bytes);
         }
         let exact = self.arithmetic.checks_of_sum(&sum) == expected;
         eprintln!("round {round}: {round_s:.3} s, exact: {exact}, error {error:.2e}");
-        let Running { phases, machine_s, .. } = running;
-        Ok(Measured { round_s, phases, machine_s, error, exact, nodes_cpu, node_peak_rss_bytes })
+        let ActiveRound { phases, machine_s, .. } = running;
+        Ok(RoundMeasurement {
+            round_s,
+            phases,
+            machine_s,
+            error,
+            exact,
+            nodes_cpu,
+            node_peak_rss_bytes,
+        })
     }
 }
 
-impl Running {
+impl ActiveRound {
     /// Counts the time of a phase that has ended.
-    fn tick(&mut self) {
+    fn record_phase_time(&mut self) {
         let phase = self.machine.phase();
         if phase != self.phase {
             let now = Instant::now();

@@ -60,7 +60,7 @@ impl Federation for Sessions {
     async fn session(&self, request: Request<NodeFrames>) -> Result<Self::Frames, Status> {
         let agency = require_agency(&request)?;
         let unknown = || Status::permission_denied("this agency is not on the roster");
-        let node = plan::node_of(&agency).filter(|node| *node < self.limits.members);
+        let node = plan::parse_node_index(&agency).filter(|node| *node < self.limits.members);
         let node = NodeIndex(node.ok_or_else(unknown)?);
         let mut incoming = request.into_inner();
         let hello = incoming.message().await?.map(FromNode::try_from);

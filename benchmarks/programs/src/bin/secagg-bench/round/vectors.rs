@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use tributary_dp::{SecretRng, quantise_into_lanes, quantise_into_narrow_lanes};
 use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes, PackedSum};
 
-use crate::federation::Size;
-use crate::usage::Cpu;
+use crate::federation::RoundSize;
+use crate::usage::CpuTime;
 
 /// Number of vector coordinates that a node reports.
 const SAMPLES: usize = 64;
@@ -34,7 +34,7 @@ pub struct Arithmetic {
 
 /// Checksums of a node's quantised vector. They are additive modulo `2^bits`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Checks {
+pub struct Checksums {
     /// Sum of each chunk's lanes.
     pub chunks: Vec<u32>,
     /// Lane values at fixed positions.
@@ -43,18 +43,18 @@ pub struct Checks {
 
 /// A node's report on one round.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct HandedIn {
+pub struct NodeReport {
     /// Checksums of the node's quantised vector.
-    pub checks: Checks,
+    pub checks: Checksums,
     /// The node's processor time so far.
-    pub cpu: Cpu,
+    pub cpu: CpuTime,
     /// The node's peak memory so far. It reflects the earlier rounds, whose vectors have the same length.
     pub peak_rss_bytes: Option<u64>,
 }
 
 impl Arithmetic {
     /// Chooses the finest quantisation step for which `rounds` rounds fit the ring.
-    pub fn new(size: &Size, bits: LaneBits, rounds: u32) -> Self {
+    pub fn new(size: &RoundSize, bits: LaneBits, rounds: u32) -> Self {
         let clamp = ((1i64 << (bits.bits() - 1)) - 1) / i64::from(size.nodes.max(1));
         // The first model lies within 0.1, and every round adds at most the larger step.
         let largest = 0.1 + f64::from(rounds + 2) * f64::from(STEPS[1]);
@@ -69,13 +69,13 @@ impl Arithmetic {
     }
 
     /// Returns the given range of the initial model's parameters.
-    pub fn first_model(parameters: Range<u32>) -> Vec<f32> {
+    pub fn initial_model(parameters: Range<u32>) -> Vec<f32> {
         let value = |i: u32| (i.wrapping_mul(2_654_435_761) >> 16) as f32 / 65_536.0;
         parameters.map(|i| 0.2 * value(i) - 0.1).collect()
     }
 
     /// A node's parameters for the next round: the model plus its own step.
-    pub fn stepped(&self, mut model: Vec<f32>, node: u16) -> Vec<f32> {
+    pub fn apply_local_step(&self, mut model: Vec<f32>, node: u16) -> Vec<f32> {
         let steps = steps_of(node);
         model.iter_mut().enumerate().for_each(|(i, value)| *value += steps[i % 2]);
         model
@@ -83,12 +83,12 @@ impl Arithmetic {
 
     /// Quantises a node's parameters to lanes. It reuses the buffer `spare`, because allocation costs more than the
     /// arithmetic.
-    pub fn hand_in(
+    pub fn quantise_parameters(
         &self,
         parameters: &[f32],
         rng: &mut SecretRng,
         spare: Option<Lanes>,
-    ) -> (Lanes, Checks) {
+    ) -> (Lanes, Checksums) {
         let (scale, clamp) = (self.scale, self.clamp);
         let lanes = if self.bits.is_narrow() {
             let mut words = if let Some(Lanes::Narrow(words)) = spare { words } else { Vec::new() };
@@ -107,12 +107,12 @@ impl Arithmetic {
     ///
     /// # Errors
     /// If the sum is of another length.
-    pub fn follow(&self, sum: &Lanes, parameters: &mut [f32], node: u16) -> Result<()> {
+    pub fn update_parameters(&self, sum: &Lanes, parameters: &mut [f32], node: u16) -> Result<()> {
         ensure!(sum.len() == parameters.len(), "a sum of {} lanes", sum.len());
         let steps = steps_of(node);
         match sum {
-            Lanes::Narrow(words) => self.follow_words(words, parameters, steps),
-            Lanes::Wide(words) => self.follow_words(words, parameters, steps),
+            Lanes::Narrow(words) => self.update_from_words(words, parameters, steps),
+            Lanes::Wide(words) => self.update_from_words(words, parameters, steps),
         }
         Ok(())
     }
@@ -130,23 +130,23 @@ impl Arithmetic {
     }
 
     /// Computes the checksums of a vector.
-    pub fn checks(&self, lanes: &Lanes) -> Checks {
-        let mut checks = Checks::default();
-        self.note(lanes, (0, lanes.len()), &mut checks);
+    pub fn checks(&self, lanes: &Lanes) -> Checksums {
+        let mut checks = Checksums::default();
+        self.append_checksums(lanes, (0, lanes.len()), &mut checks);
         checks
     }
 
     /// Computes the checksums of a sum of vectors.
-    pub fn checks_of_sum(&self, sum: &PackedSum) -> Checks {
-        let mut checks = Checks::default();
+    pub fn checks_of_sum(&self, sum: &PackedSum) -> Checksums {
+        let mut checks = Checksums::default();
         for (index, piece) in sum.pieces().enumerate() {
-            self.note(&piece, (index * CHUNK_LANES, sum.shape().length), &mut checks);
+            self.append_checksums(&piece, (index * CHUNK_LANES, sum.shape().length), &mut checks);
         }
         checks
     }
 
     /// Adds another vector's checksums to `checks`.
-    pub fn add(&self, checks: &mut Checks, other: &Checks) {
+    pub fn add_checksums(&self, checks: &mut Checksums, other: &Checksums) {
         let mask = self.mask();
         let pairs = |a: &mut Vec<u32>, b: &[u32]| {
             a.resize(b.len(), 0);
@@ -156,7 +156,7 @@ impl Arithmetic {
         pairs(&mut checks.samples, &other.samples);
     }
 
-    fn follow_words<W: Copy + Into<u32>>(
+    fn update_from_words<W: Copy + Into<u32>>(
         &self,
         words: &[W],
         parameters: &mut [f32],
@@ -177,18 +177,18 @@ impl Arithmetic {
 
     /// Appends the checksums of whole chunks. `place` holds the index of their first lane and the length of the full
     /// vector.
-    fn note(&self, lanes: &Lanes, place: (usize, usize), checks: &mut Checks) {
+    fn append_checksums(&self, lanes: &Lanes, place: (usize, usize), checks: &mut Checksums) {
         match lanes {
-            Lanes::Narrow(words) => self.note_words(words, place, checks),
-            Lanes::Wide(words) => self.note_words(words, place, checks),
+            Lanes::Narrow(words) => self.append_word_checksums(words, place, checks),
+            Lanes::Wide(words) => self.append_word_checksums(words, place, checks),
         }
     }
 
-    fn note_words<W: Copy + Into<u32>>(
+    fn append_word_checksums<W: Copy + Into<u32>>(
         &self,
         words: &[W],
         (first, length): (usize, usize),
-        checks: &mut Checks,
+        checks: &mut Checksums,
     ) {
         let total = |chunk: &[W]| chunk.iter().fold(0u32, |sum, w| sum.wrapping_add((*w).into()));
         checks.chunks.extend(words.chunks(CHUNK_LANES).map(|chunk| total(chunk) & self.mask()));
@@ -254,18 +254,18 @@ mod tests {
     #[test]
     fn a_sum_of_three_is_their_mean_and_its_checks_add_up() {
         for bits in [12, 16, 26, 32] {
-            let size = Size { nodes: 3, dim: 70_001, bits };
+            let size = RoundSize { nodes: 3, dim: 70_001, bits };
             let bits = LaneBits::new(bits).unwrap();
             let arithmetic = Arithmetic::new(&size, bits, 5);
-            let model = Arithmetic::first_model(0..size.dim);
+            let model = Arithmetic::initial_model(0..size.dim);
             let mut rng = SecretRng::danger_deterministic([1; 32]);
-            let (mut sum, mut expected) = (vec![0u32; model.len()], Checks::default());
+            let (mut sum, mut expected) = (vec![0u32; model.len()], Checksums::default());
             for node in 0..3 {
-                let own = arithmetic.stepped(model.clone(), node);
-                let (lanes, checks) = arithmetic.hand_in(&own, &mut rng, None);
+                let own = arithmetic.apply_local_step(model.clone(), node);
+                let (lanes, checks) = arithmetic.quantise_parameters(&own, &mut rng, None);
                 assert_eq!(checks, arithmetic.checks(&lanes));
                 assert_eq!((checks.chunks.len(), checks.samples.len()), (2, SAMPLES));
-                arithmetic.add(&mut expected, &checks);
+                arithmetic.add_checksums(&mut expected, &checks);
                 let lanes: Vec<u32> = match lanes {
                     Lanes::Narrow(words) => words.into_iter().map(u32::from).collect(),
                     Lanes::Wide(words) => words,
@@ -277,13 +277,13 @@ mod tests {
             } else {
                 Lanes::from(sum)
             };
-            assert_eq!(arithmetic.checks_of_sum(&PackedSum::of(bits, &sum)), expected);
+            assert_eq!(arithmetic.checks_of_sum(&PackedSum::from_lanes(bits, &sum)), expected);
             let mut next = model.clone();
             assert!(arithmetic.apply(&sum, &mut next).unwrap() < arithmetic.step());
             for node in 0..2 {
                 let mut own = model.clone();
-                arithmetic.follow(&sum, &mut own, node).unwrap();
-                assert_eq!(own, arithmetic.stepped(next.clone(), node));
+                arithmetic.update_parameters(&sum, &mut own, node).unwrap();
+                assert_eq!(own, arithmetic.apply_local_step(next.clone(), node));
             }
             if let Lanes::Wide(words) = &mut sum {
                 words[69_999] = words[69_999].wrapping_add(30);

@@ -4,75 +4,75 @@ use super::super::step::{
     Cat, Combine, Constant, Dropout, Expand, Fill, Filling, Function, Map, Permute, Reduce,
     Reshape, Slice, Softmax,
 };
-use super::{Found, Known, listed, numbers};
+use super::{Scope, ShapeResult, checked_shape, element_count};
 
-pub(super) fn map(step: &Map, known: &Known<'_>) -> Found {
-    finite("with", &step.with)?;
-    let (least, most) = match step.f {
+pub(super) fn map(step: &Map, scope: &Scope<'_>) -> ShapeResult {
+    check_finite("with", &step.with)?;
+    let (min, max) = match step.f {
         Function::Clamp => (1, 2),
         Function::Pow => (1, 1),
         Function::Elu | Function::LeakyRelu => (0, 1),
         _ => (0, 0),
     };
     let given = step.with.len();
-    if !(least..=most).contains(&given) {
-        let wanted = if least == most { least.to_string() } else { format!("{least} or {most}") };
+    if !(min..=max).contains(&given) {
+        let wanted = if min == max { min.to_string() } else { format!("{min} or {max}") };
         return Err(format!("`with` has {given} numbers, this function takes {wanted}"));
     }
-    Ok(known.shape(step.x)?.to_vec())
+    Ok(scope.shape(step.x)?.to_vec())
 }
 
-pub(super) fn dropout(step: &Dropout, known: &Known<'_>) -> Found {
+pub(super) fn dropout(step: &Dropout, scope: &Scope<'_>) -> ShapeResult {
     if !(0.0..1.0).contains(&step.share) {
         return Err(format!("the dropout rate is {}: must be at least 0 and below 1", step.share));
     }
-    Ok(known.shape(step.x)?.to_vec())
+    Ok(scope.shape(step.x)?.to_vec())
 }
 
-pub(super) fn softmax(step: &Softmax, known: &Known<'_>) -> Found {
-    let shape = known.shape(step.x)?;
+pub(super) fn softmax(step: &Softmax, scope: &Scope<'_>) -> ShapeResult {
+    let shape = scope.shape(step.x)?;
     length(shape, step.dim)?;
     Ok(shape.to_vec())
 }
 
-pub(super) fn combine(step: &Combine, known: &Known<'_>) -> Found {
-    let x = known.shape(step.x)?;
+pub(super) fn combine(step: &Combine, scope: &Scope<'_>) -> ShapeResult {
+    let x = scope.shape(step.x)?;
     match (step.y, step.number) {
-        (Some(y), None) => together(x, known.shape(y)?),
-        (None, Some(number)) => finite("number", &[number]).map(|()| x.to_vec()),
+        (Some(y), None) => broadcast(x, scope.shape(y)?),
+        (None, Some(number)) => check_finite("number", &[number]).map(|()| x.to_vec()),
         _ => Err("has a value or a number on its right side: give exactly one of `y` and `number`"
             .to_owned()),
     }
 }
 
-pub(super) fn fill(step: &Fill, known: &Known<'_>) -> Found {
-    let shape = together(known.shape(step.x)?, known.shape(step.mask)?)?;
+pub(super) fn fill(step: &Fill, scope: &Scope<'_>) -> ShapeResult {
+    let shape = broadcast(scope.shape(step.x)?, scope.shape(step.mask)?)?;
     match (step.y, step.number) {
-        (Some(y), None) => together(&shape, known.shape(y)?),
-        (None, Some(Filling::Number(number))) => finite("number", &[number]).map(|()| shape),
+        (Some(y), None) => broadcast(&shape, scope.shape(y)?),
+        (None, Some(Filling::Number(number))) => check_finite("number", &[number]).map(|()| shape),
         (None, Some(Filling::Word(_))) => Ok(shape),
         _ => Err("fills with a value or a number: give exactly one of `y` and `number`".to_owned()),
     }
 }
 
-pub(super) fn reshape(step: &Reshape, known: &Known<'_>) -> Found {
-    let (from, to) = (known.shape(step.x)?, listed(&step.to)?);
-    match numbers(from) == numbers(&to) {
+pub(super) fn reshape(step: &Reshape, scope: &Scope<'_>) -> ShapeResult {
+    let (from, to) = (scope.shape(step.x)?, checked_shape(&step.to)?);
+    match element_count(from) == element_count(&to) {
         true => Ok(to),
         false => Err(format!("{from:?} and {to:?} have different numbers of elements")),
     }
 }
 
-pub(super) fn expand(step: &Expand, known: &Known<'_>) -> Found {
-    let (from, to) = (known.shape(step.x)?, listed(&step.to)?);
-    match together(from, &to) {
+pub(super) fn expand(step: &Expand, scope: &Scope<'_>) -> ShapeResult {
+    let (from, to) = (scope.shape(step.x)?, checked_shape(&step.to)?);
+    match broadcast(from, &to) {
         Ok(both) if both == to => Ok(to),
         _ => Err(format!("{from:?} cannot be expanded to {to:?}: only sizes of 1 can be repeated")),
     }
 }
 
-pub(super) fn permute(step: &Permute, known: &Known<'_>) -> Found {
-    let shape = known.shape(step.x)?;
+pub(super) fn permute(step: &Permute, scope: &Scope<'_>) -> ShapeResult {
+    let shape = scope.shape(step.x)?;
     let mut seen = step.to.clone();
     seen.sort_unstable();
     if !seen.iter().copied().eq(0..shape.len() as u32) {
@@ -81,8 +81,8 @@ pub(super) fn permute(step: &Permute, known: &Known<'_>) -> Found {
     step.to.iter().map(|dim| length(shape, *dim)).collect()
 }
 
-pub(super) fn slice(step: &Slice, known: &Known<'_>) -> Found {
-    let mut shape = known.shape(step.x)?.to_vec();
+pub(super) fn slice(step: &Slice, scope: &Scope<'_>) -> ShapeResult {
+    let mut shape = scope.shape(step.x)?.to_vec();
     let size = length(&shape, step.dim)?;
     let (from, to) = (u64::from(step.from), u64::from(step.to));
     let length = to.checked_sub(from).filter(|length| *length > 0 && to <= size);
@@ -99,14 +99,14 @@ pub(super) fn slice(step: &Slice, known: &Known<'_>) -> Found {
     Ok(shape)
 }
 
-pub(super) fn cat(step: &Cat, known: &Known<'_>) -> Found {
+pub(super) fn cat(step: &Cat, scope: &Scope<'_>) -> ShapeResult {
     let Some((first, others)) = step.x.split_first() else {
         return Err("joins no values: name at least one".to_owned());
     };
-    let (mut whole, along) = (known.shape(*first)?.to_vec(), step.dim as usize);
+    let (mut whole, along) = (scope.shape(*first)?.to_vec(), step.dim as usize);
     let mut sum = length(&whole, step.dim)?;
     for other in others {
-        let shape = known.shape(*other)?;
+        let shape = scope.shape(*other)?;
         let pairs = shape.iter().zip(&whole).enumerate();
         let mut apart = pairs.filter(|(dim, (a, b))| a != b && *dim != along);
         if shape.len() != whole.len() || apart.next().is_some() {
@@ -121,8 +121,8 @@ pub(super) fn cat(step: &Cat, known: &Known<'_>) -> Found {
     Ok(whole)
 }
 
-pub(super) fn reduce(step: &Reduce, known: &Known<'_>) -> Found {
-    let mut shape = known.shape(step.x)?.to_vec();
+pub(super) fn reduce(step: &Reduce, scope: &Scope<'_>) -> ShapeResult {
+    let mut shape = scope.shape(step.x)?.to_vec();
     let mut seen = step.dims.clone();
     seen.sort_unstable();
     seen.dedup();
@@ -138,17 +138,17 @@ pub(super) fn reduce(step: &Reduce, known: &Known<'_>) -> Found {
     Ok(shape)
 }
 
-pub(super) fn constant(step: &Constant) -> Found {
-    finite("values", &step.values)?;
-    let (shape, given) = (listed(&step.shape)?, step.values.len() as u64);
-    match given == 1 || numbers(&shape) == Some(given) {
+pub(super) fn constant(step: &Constant) -> ShapeResult {
+    check_finite("values", &step.values)?;
+    let (shape, given) = (checked_shape(&step.shape)?, step.values.len() as u64);
+    match given == 1 || element_count(&shape) == Some(given) {
         true => Ok(shape),
         false => Err(format!("{given} numbers for {shape:?}: one for each, or one for all")),
     }
 }
 
 /// Broadcasts two shapes. From the last dimension backwards, sizes must be equal, 1 or missing.
-pub(super) fn together(a: &[u64], b: &[u64]) -> Found {
+pub(super) fn broadcast(a: &[u64], b: &[u64]) -> ShapeResult {
     let dimensions = a.len().max(b.len());
     let padded = |shape: &[u64]| {
         let missing = dimensions - shape.len();
@@ -174,7 +174,7 @@ fn length(shape: &[u64], dim: u32) -> Result<u64, String> {
 }
 
 /// Rejects infinity and NaN, which TOML allows and JSON does not.
-pub(super) fn finite(name: &str, numbers: &[f64]) -> Result<(), String> {
+pub(super) fn check_finite(name: &str, numbers: &[f64]) -> Result<(), String> {
     match numbers.iter().find(|number| !number.is_finite()) {
         Some(number) => Err(format!("`{name}` has {number}: must be finite")),
         None => Ok(()),

@@ -20,18 +20,18 @@ const MAX_DIMENSIONS: usize = 8;
 type Shape = Vec<u64>;
 
 /// A step's output shape, or an error message.
-type Found = Result<Shape, String>;
+type ShapeResult = Result<Shape, String>;
 
 /// The inferred properties of a value.
-struct Seen {
+struct ValueInfo {
     shape: Shape,
     /// For embedding indices, the minimum number of rows of the table.
     rows: Option<u64>,
 }
 
 /// The values and tensors that a step can read.
-struct Known<'a> {
-    values: Vec<Seen>,
+struct Scope<'a> {
+    values: Vec<ValueInfo>,
     tensors: BTreeMap<&'a str, Shape>,
 }
 
@@ -46,21 +46,21 @@ impl Graph {
 
     /// Infers shapes for a vocabulary of `tokens`, which embedding tables must cover.
     pub(super) fn shapes_for(&self, tokens: u64) -> Result<Vec<Shape>, SpecError> {
-        let mut known = Known::of(self, tokens)?;
+        let mut scope = Scope::new(self, tokens)?;
         for step in &self.steps {
-            let number = known.values.len();
-            known.add(step).map_err(|problem| {
+            let number = scope.values.len();
+            scope.push_step(step).map_err(|problem| {
                 let problem = format!("step {number} ({}): {problem}", step.name());
                 SpecError::new("model.steps", problem)
             })?;
         }
-        let answer = known.values.last().filter(|_| !self.steps.is_empty());
+        let answer = scope.values.last().filter(|_| !self.steps.is_empty());
         if answer.is_none_or(|answer| answer.rows.is_some()) {
             let problem = "the last step must compute the output, but there is no such step";
             return Err(SpecError::new("model.steps", problem));
         }
         self.check_uses()?;
-        Ok(known.values.into_iter().map(|value| value.shape).collect())
+        Ok(scope.values.into_iter().map(|value| value.shape).collect())
     }
 
     /// Checks that every step contributes to the output and that every tensor is used. Otherwise agencies would compute
@@ -93,13 +93,13 @@ impl Graph {
     }
 }
 
-impl Seen {
+impl ValueInfo {
     /// Validates an input, which is value number `number`.
-    fn of(number: usize, input: &GraphInput, tokens: u64) -> Result<Self, SpecError> {
+    fn from_input(number: usize, input: &GraphInput, tokens: u64) -> Result<Self, SpecError> {
         let refuse = |problem: String| {
             SpecError::new("model.inputs", format!("the shape of value {number}: {problem}"))
         };
-        let shape = listed(&input.shape).map_err(refuse)?;
+        let shape = checked_shape(&input.shape).map_err(refuse)?;
         if shape.first() != Some(&1) {
             return Err(refuse(format!("{shape:?} has to begin with 1, for the one record")));
         }
@@ -112,15 +112,15 @@ impl Seen {
     }
 }
 
-impl<'a> Known<'a> {
+impl<'a> Scope<'a> {
     /// Creates the scope before the first step.
-    fn of(graph: &'a Graph, tokens: u64) -> Result<Self, SpecError> {
+    fn new(graph: &'a Graph, tokens: u64) -> Result<Self, SpecError> {
         let values = graph.inputs.iter().enumerate();
-        let values = values.map(|(number, input)| Seen::of(number, input, tokens));
-        let values: Vec<Seen> = values.collect::<Result<_, SpecError>>()?;
+        let values = values.map(|(number, input)| ValueInfo::from_input(number, input, tokens));
+        let values: Vec<ValueInfo> = values.collect::<Result<_, SpecError>>()?;
         let mut tensors = BTreeMap::new();
-        for (name, shape) in graph.shapes_of_tensors() {
-            let shape = listed(shape).map_err(|problem| {
+        for (name, shape) in graph.tensor_shapes() {
+            let shape = checked_shape(shape).map_err(|problem| {
                 SpecError::new("model.tensors", format!("{name:?}: {problem}"))
             })?;
             tensors.insert(name, shape);
@@ -129,22 +129,22 @@ impl<'a> Known<'a> {
     }
 
     /// Infers a step's output and adds it to the scope.
-    fn add(&mut self, step: &Step) -> Result<(), String> {
-        let (reads, there) = (step.values(), self.values.len());
-        if let Some(later) = reads.iter().find(|value| **value as usize >= there) {
+    fn push_step(&mut self, step: &Step) -> Result<(), String> {
+        let (reads, defined) = (step.values(), self.values.len());
+        if let Some(later) = reads.iter().find(|value| **value as usize >= defined) {
             return Err(format!("reads value {later}: steps can read only earlier values"));
         }
         let rows = self.rows_after(step, &reads)?;
-        let shape = self.shape_of(step)?;
+        let shape = self.infer_shape(step)?;
         if shape.len() > MAX_DIMENSIONS {
             return Err(format!("{shape:?} has more than {MAX_DIMENSIONS} dimensions"));
         }
-        numbers(&shape).ok_or_else(|| format!("{shape:?}: too many elements"))?;
-        self.values.push(Seen { shape, rows });
+        element_count(&shape).ok_or_else(|| format!("{shape:?}: too many elements"))?;
+        self.values.push(ValueInfo { shape, rows });
         Ok(())
     }
 
-    fn shape_of(&self, step: &Step) -> Found {
+    fn infer_shape(&self, step: &Step) -> ShapeResult {
         match step {
             Step::Map(step) => forms::map(step, self),
             Step::Linear(step) => products::linear(step, self),
@@ -237,7 +237,7 @@ impl<'a> Known<'a> {
 }
 
 /// Validates a shape given in the job.
-fn listed(sizes: &[u32]) -> Found {
+fn checked_shape(sizes: &[u32]) -> ShapeResult {
     if sizes.len() > MAX_DIMENSIONS {
         return Err(format!("{} dimensions, at most {MAX_DIMENSIONS}", sizes.len()));
     }
@@ -245,19 +245,19 @@ fn listed(sizes: &[u32]) -> Found {
         return Err(format!("{sizes:?} has a size of 0"));
     }
     let shape: Shape = sizes.iter().copied().map(u64::from).collect();
-    match numbers(&shape) {
+    match element_count(&shape) {
         Some(_) => Ok(shape),
         None => Err(format!("{shape:?}: too many elements")),
     }
 }
 
 /// Concatenates two shapes.
-fn joined(before: &[u64], after: &[u64]) -> Shape {
+fn concat_shapes(before: &[u64], after: &[u64]) -> Shape {
     [before, after].concat()
 }
 
 /// Returns the number of elements; `None` if it exceeds i64, which tensor libraries use.
-pub(super) fn numbers(shape: &[u64]) -> Option<u64> {
+pub(super) fn element_count(shape: &[u64]) -> Option<u64> {
     let all = shape.iter().try_fold(1u64, |all, size| all.checked_mul(*size));
     all.filter(|all| i64::try_from(*all).is_ok())
 }

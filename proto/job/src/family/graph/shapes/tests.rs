@@ -56,7 +56,10 @@ fn convolutions_have_the_sizes_of_pytorch() {
         (json!({ "groups": 2 }), "a weight of [8, 16, 3, 3] with `groups` = 2 does not read 16"),
         (json!({ "groups": 0 }), "with `groups` = 0 does not read 16 channels"),
         (json!({ "transposed": true }), "does not read 16 channels"),
-        (json!({ "dilation": [3, 3] }), "windows of [3, 3] do not fit into [1, 16, 6, 6]: use smaller"),
+        (
+            json!({ "dilation": [3, 3] }),
+            "windows of [3, 3] do not fit into [1, 16, 6, 6]: use smaller",
+        ),
         (json!({ "weight": "v" }), "there is no tensor \"v\": add it to `tensors`"),
     ] {
         refuses(image, weight, conv(more), says);
@@ -91,7 +94,10 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
     for (more, says) in [
         (json!({}), "reads [1, 16, 50, 32] over 0 dimensions: there must be one to three"),
         (json!({ "size": [60, 2] }), "windows of [60, 2] do not fit into [1, 16, 50, 32]"),
-        (json!({ "size": [3, 3], "padding": [2, 1] }), "`padding` must be at most half of a window"),
+        (
+            json!({ "size": [3, 3], "padding": [2, 1] }),
+            "`padding` must be at most half of a window",
+        ),
         (json!({ "size": [3, 3], "without_padding": true }), "is for means: leave it out"),
         (json!({ "to": [5, 7], "size": [2, 2] }), "leave one of them out"),
         (json!({ "to": [5, 0] }), "[5, 0] has a size of 0"),
@@ -241,7 +247,10 @@ fn the_same_numbers_in_another_form() {
         (json!({ "op": "cat", "x": [0, 1], "dim": 1 }), "differ in more than dimension 1"),
         (json!({ "op": "cat", "x": [], "dim": 1 }), "joins no values: name at least one"),
         (json!({ "op": "expand", "x": 0, "to": [1, 6, 8] }), "only sizes of 1 can be repeated"),
-        (json!({ "op": "reduce", "x": 0, "f": "max", "dims": [] }), "`dims` must name at least one"),
+        (
+            json!({ "op": "reduce", "x": 0, "f": "max", "dims": [] }),
+            "`dims` must name at least one",
+        ),
         (json!({ "op": "reduce", "x": 0, "f": "max", "dims": [1, 1] }), "and each once"),
         (json!({ "op": "softmax", "x": 0, "dim": 3 }), "has no dimension 3"),
     ] {
@@ -268,7 +277,10 @@ fn number_by_number() {
         ),
         (json!({ "op": "combine", "x": 0, "f": "add" }), "give exactly one of `y` and `number`"),
         (json!({ "op": "combine", "x": 0, "f": "add", "y": 1, "number": 1.0 }), "exactly one of"),
-        (json!({ "op": "combine", "x": 0, "f": "add", "y": 2 }), "[1, 6, 4] and [1, 5] cannot be broadcast"),
+        (
+            json!({ "op": "combine", "x": 0, "f": "add", "y": 2 }),
+            "[1, 6, 4] and [1, 5] cannot be broadcast",
+        ),
         (json!({ "op": "fill", "x": 0, "mask": 1 }), "fills with a value or a number"),
         (
             json!({ "op": "dropout", "x": 0, "share": 1.0 }),
@@ -325,10 +337,7 @@ fn numbers_of_rows_are_looked_up_and_not_computed_with() {
         json!([{ "op": "cat", "x": [2, 1], "dim": 1 }]),
         "value 1 holds embedding indices, and",
     );
-    refused(
-        json!([{ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 1 }]),
-        "no such step",
-    );
+    refused(json!([{ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 1 }]), "no such step");
     let weight = json!([{ "op": "embedding", "x": 0, "weight": "w" }]);
     let problem = of(weight, &[("w", &[8])]).unwrap_err();
     assert!(problem.contains("its weight is [8]: needs [rows, width]"), "{problem}");

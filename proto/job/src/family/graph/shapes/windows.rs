@@ -1,10 +1,10 @@
 //! Shape rules for convolution, pooling, resizing and padding.
 
 use super::super::step::{Conv, Interpolation, Pad, Pool, Pooling, Resize};
-use super::{Found, Known, Shape, forms, joined, listed};
+use super::{Scope, Shape, ShapeResult, checked_shape, concat_shapes, forms};
 
 /// A convolution's parameters along one dimension.
-struct Along {
+struct ConvAxis {
     size: u64,
     kernel: u64,
     stride: u64,
@@ -13,13 +13,13 @@ struct Along {
     output_padding: u64,
 }
 
-pub(super) fn conv(step: &Conv, known: &Known<'_>) -> Found {
-    let (x, weight) = (known.shape(step.x)?, known.tensor(&step.weight)?);
+pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
+    let (x, weight) = (scope.shape(step.x)?, scope.tensor(&step.weight)?);
     let [first, second, kernel @ ..] = weight else {
         return Err(format!("its weight is {weight:?}: needs [out, channels / groups, ..]"));
     };
-    let ([n, channels], sizes) = image(x, kernel.len())?;
-    let each = |name: &str, list: &[u32], usual| each(name, list, sizes.len(), usual);
+    let ([n, channels], sizes) = split_spatial(x, kernel.len())?;
+    let each = |name: &str, list: &[u32], default| per_dimension(name, list, sizes.len(), default);
     let (stride, dilation) =
         (each("stride", &step.stride, 1)?, each("dilation", &step.dilation, 1)?);
     let padding = each("padding", &step.padding, 0)?;
@@ -28,18 +28,19 @@ pub(super) fn conv(step: &Conv, known: &Known<'_>) -> Found {
         return Err("`output_padding` is for transposed convolutions: leave it out".to_owned());
     }
     let groups = u64::from(step.groups);
-    let (reads, gives) = match step.transposed {
+    let (reads, out_channels) = match step.transposed {
         true => (Some(*first), second.checked_mul(groups)),
         false => (second.checked_mul(groups), Some(*first)),
     };
     let whole = |channels: u64| channels.is_multiple_of(groups);
-    let fits = |gives: &u64| reads == Some(channels) && whole(channels) && whole(*gives);
-    let gives = gives.filter(fits).ok_or_else(|| {
+    let fits =
+        |out_channels: &u64| reads == Some(channels) && whole(channels) && whole(*out_channels);
+    let out_channels = out_channels.filter(fits).ok_or_else(|| {
         format!("a weight of {weight:?} with `groups` = {groups} does not read {channels} channels")
     })?;
-    known.check_tensors([&step.bias], &[gives])?;
+    scope.check_tensors([&step.bias], &[out_channels])?;
     let along = |i: usize| {
-        Some(Along {
+        Some(ConvAxis {
             size: *sizes.get(i)?,
             kernel: *kernel.get(i)?,
             stride: *stride.get(i)?,
@@ -49,8 +50,8 @@ pub(super) fn conv(step: &Conv, known: &Known<'_>) -> Found {
         })
     };
     let given = (0..sizes.len()).map(|i| match step.transposed {
-        true => along(i)?.transposed(),
-        false => along(i)?.plain(),
+        true => along(i)?.transposed_output_size(),
+        false => along(i)?.output_size(),
     });
     let given = given.collect::<Option<Shape>>().ok_or_else(|| match step.transposed {
         true => format!(
@@ -58,32 +59,33 @@ pub(super) fn conv(step: &Conv, known: &Known<'_>) -> Found {
         ),
         false => format!("windows of {kernel:?} do not fit into {x:?}: use smaller ones, or more `padding`"),
     })?;
-    Ok(joined(&[n, gives], &given))
+    Ok(concat_shapes(&[n, out_channels], &given))
 }
 
-impl Along {
+impl ConvAxis {
     /// Returns the dilated kernel size.
-    fn reach(&self) -> Option<u64> {
+    fn dilated_kernel(&self) -> Option<u64> {
         self.kernel.checked_sub(1)?.checked_mul(self.dilation)?.checked_add(1)
     }
 
-    fn plain(&self) -> Option<u64> {
+    fn output_size(&self) -> Option<u64> {
         let padded = self.size.checked_add(self.padding.checked_mul(2)?)?;
-        padded.checked_sub(self.reach()?)?.checked_div(self.stride)?.checked_add(1)
+        padded.checked_sub(self.dilated_kernel()?)?.checked_div(self.stride)?.checked_add(1)
     }
 
-    fn transposed(&self) -> Option<u64> {
+    fn transposed_output_size(&self) -> Option<u64> {
         let starts = self.size.checked_sub(1)?.checked_mul(self.stride)?;
-        let padded = starts.checked_add(self.reach()?)?.checked_add(self.output_padding)?;
+        let padded =
+            starts.checked_add(self.dilated_kernel()?)?.checked_add(self.output_padding)?;
         let size = padded.checked_sub(self.padding.checked_mul(2)?)?;
         let fits = size > 0 && self.output_padding < self.stride.max(self.dilation);
         fits.then_some(size)
     }
 }
 
-pub(super) fn pool(step: &Pool, known: &Known<'_>) -> Found {
-    let x = known.shape(step.x)?;
-    let (front, sizes) = image(x, step.size.len().max(step.to.len()))?;
+pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
+    let x = scope.shape(step.x)?;
+    let (front, sizes) = split_spatial(x, step.size.len().max(step.to.len()))?;
     if !step.to.is_empty() {
         let others = [&step.size, &step.stride, &step.padding];
         if others.iter().any(|list| !list.is_empty()) || step.ceil || step.without_padding {
@@ -92,34 +94,34 @@ pub(super) fn pool(step: &Pool, known: &Known<'_>) -> Found {
                     .to_owned(),
             );
         }
-        return Ok(joined(&front, &listed(&step.to)?));
+        return Ok(concat_shapes(&front, &checked_shape(&step.to)?));
     }
     if step.without_padding && step.f == Pooling::Max {
         return Err("`without_padding` is for means: leave it out".to_owned());
     }
-    let size = each("size", &step.size, sizes.len(), 1)?;
+    let size = per_dimension("size", &step.size, sizes.len(), 1)?;
     let stride = match step.stride.is_empty() {
         true => size.clone(),
-        false => each("stride", &step.stride, sizes.len(), 1)?,
+        false => per_dimension("stride", &step.stride, sizes.len(), 1)?,
     };
-    let padding = each("padding", &step.padding, sizes.len(), 0)?;
+    let padding = per_dimension("padding", &step.padding, sizes.len(), 0)?;
     if padding.iter().zip(&size).any(|(padding, size)| *padding > size / 2) {
         return Err("`padding` must be at most half of a window".to_owned());
     }
     let windows = size.iter().zip(&stride).zip(&padding);
     let given = sizes.iter().zip(windows);
     let given = given.map(|(all, ((size, stride), padding))| {
-        pooled(*all, [*size, *stride, *padding], step.ceil)
+        pooled_size(*all, [*size, *stride, *padding], step.ceil)
     });
     let given = given.collect::<Option<Shape>>().ok_or_else(|| {
         format!("windows of {size:?} do not fit into {x:?}: use smaller ones, or more `padding`")
     })?;
-    Ok(joined(&front, &given))
+    Ok(concat_shapes(&front, &given))
 }
 
 /// Returns the number of windows along a dimension. With `ceil` the last may overhang, unless it would start in or
 /// beyond the trailing padding.
-fn pooled(all: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64> {
+fn pooled_size(all: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64> {
     let padded = all.checked_add(padding.checked_mul(2)?)?;
     let outside = if ceil { stride.checked_sub(1)? } else { 0 };
     let further = padded.checked_add(outside)?.checked_sub(size)?.checked_div(stride)?;
@@ -127,20 +129,20 @@ fn pooled(all: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64
     further.checked_add(u64::from(!begins_outside))
 }
 
-pub(super) fn resize(step: &Resize, known: &Known<'_>) -> Found {
-    let (front, _) = image(known.shape(step.x)?, step.to.len())?;
+pub(super) fn resize(step: &Resize, scope: &Scope<'_>) -> ShapeResult {
+    let (front, _) = split_spatial(scope.shape(step.x)?, step.to.len())?;
     if step.align_corners && step.f == Interpolation::Nearest {
         return Err("`align_corners` is not for `nearest`: leave it out".to_owned());
     }
     if step.f == Interpolation::Cubic && step.to.len() != 2 {
         return Err("`cubic` is for two dimensions: use `linear`".to_owned());
     }
-    Ok(joined(&front, &listed(&step.to)?))
+    Ok(concat_shapes(&front, &checked_shape(&step.to)?))
 }
 
-pub(super) fn pad(step: &Pad, known: &Known<'_>) -> Found {
-    forms::finite("number", &[step.number])?;
-    let mut shape = known.shape(step.x)?.to_vec();
+pub(super) fn pad(step: &Pad, scope: &Scope<'_>) -> ShapeResult {
+    forms::check_finite("number", &[step.number])?;
+    let mut shape = scope.shape(step.x)?.to_vec();
     let pairs = step.by.chunks_exact(2);
     if !pairs.remainder().is_empty() || pairs.len() > shape.len() {
         return Err(format!(
@@ -156,7 +158,7 @@ pub(super) fn pad(step: &Pad, known: &Known<'_>) -> Found {
 }
 
 /// Splits a shape into `[n, channels]` and its spatial dimensions.
-fn image(x: &[u64], dimensions: usize) -> Result<([u64; 2], &[u64]), String> {
+fn split_spatial(x: &[u64], dimensions: usize) -> Result<([u64; 2], &[u64]), String> {
     match x {
         [n, channels, sizes @ ..] if (1..=3).contains(&dimensions) && sizes.len() == dimensions => {
             Ok(([*n, *channels], sizes))
@@ -168,14 +170,14 @@ fn image(x: &[u64], dimensions: usize) -> Result<([u64; 2], &[u64]), String> {
 }
 
 /// Validates a list with one value per dimension. An empty list means the default, which is also the minimum.
-fn each(name: &str, list: &[u32], dimensions: usize, usual: u64) -> Found {
+fn per_dimension(name: &str, list: &[u32], dimensions: usize, default: u64) -> ShapeResult {
     if list.is_empty() {
-        return Ok(vec![usual; dimensions]);
+        return Ok(vec![default; dimensions]);
     }
     let list: Shape = list.iter().copied().map(u64::from).collect();
-    if list.len() != dimensions || list.iter().any(|number| *number < usual) {
+    if list.len() != dimensions || list.iter().any(|number| *number < default) {
         return Err(format!(
-            "`{name}` is {list:?}: one number for each of {dimensions} dimensions, {usual} or more"
+            "`{name}` is {list:?}: one number for each of {dimensions} dimensions, {default} or more"
         ));
     }
     Ok(list)

@@ -9,9 +9,9 @@
 use tributary_dp::account::AccountTerms;
 
 use super::JobSpec;
-use crate::fairness::FURTHER_NOISE;
+use crate::fairness::ATTRIBUTION_NOISE_FACTOR;
 use crate::release::schedule::Schedule;
-use crate::version::{has_parts, has_target};
+use crate::version::{has_holdout_split, has_target};
 
 /// Share of the budget for means and variances. It costs training 4 % more noise. On three tables of 4,000 to 9,000 records half
 /// of it gave networks up to 0.006 less AUC, because noise then hides the spread of more columns.
@@ -103,11 +103,11 @@ impl OpenNoise {
         let explains = job.fairness.as_ref().is_some_and(|section| section.attribution);
         if explains {
             // One setting is the noise of all three rounds, and two of them compete with training.
-            let releases = 2.0 * attempts / FURTHER_NOISE.powi(2);
+            let releases = 2.0 * attempts / ATTRIBUTION_NOISE_FACTOR.powi(2);
             self.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
         }
         let rest = Self { fairness: self.fairness && !explains, ..self };
-        let each = match has_parts(job) && !self.composes_sequentially {
+        let each = match has_holdout_split(job) && !self.composes_sequentially {
             true => rest.held_out_budget(job, budget),
             false => COMPETING_SHARE * budget,
         };
@@ -120,7 +120,7 @@ impl OpenNoise {
     fn held_out_budget(self, job: &JobSpec, budget: f64) -> f64 {
         let attempts = f64::from(job.secure_aggregation.max_attempts);
         let mut spent = 0.0;
-        if Schedule::of(job, false).statistics {
+        if Schedule::from_spec(job, false).statistics {
             spent += attempts / job.privacy.statistics_noise_multiplier.powi(2);
         }
         if let Some(evaluation) = job.evaluation.filter(|_| !self.evaluation) {
@@ -130,7 +130,7 @@ impl OpenNoise {
             spent += attempts / fairness.noise_multiplier.powi(2);
             if fairness.attribution {
                 // The round of direction reads all records.
-                spent += attempts / (FURTHER_NOISE * fairness.noise_multiplier).powi(2);
+                spent += attempts / (ATTRIBUTION_NOISE_FACTOR * fairness.noise_multiplier).powi(2);
             }
         }
         // Explicit settings may have taken most of the margin, too.
@@ -170,7 +170,7 @@ pub(super) fn concentrated_mu(epsilon: f64, delta: f64) -> f64 {
 /// Attempts of evaluation rounds that the plan charges in advance.
 fn evaluation_attempts(job: &JobSpec) -> f64 {
     let section = &job.secure_aggregation;
-    let schedule = Schedule::of(job, false);
+    let schedule = Schedule::from_spec(job, false);
     f64::from(schedule.evaluation_attempts(section.max_attempts, section.spare_attempts))
 }
 

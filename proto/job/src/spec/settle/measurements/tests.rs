@@ -26,15 +26,15 @@ fn plan(job: &JobSpec) -> Plan {
 }
 
 fn noise(plan: &Plan, kind: Operation) -> f64 {
-    plan.of(kind).unwrap().release().unwrap().parameters.noise_multiplier
+    plan.for_operation(kind).unwrap().release().unwrap().parameters.noise_multiplier
 }
 
 /// The share of the job's budget that all planned attempts of these kinds spend.
 fn share(job: &JobSpec, kinds: &[Operation]) -> f64 {
     let plan = plan(job);
-    let spent = kinds
-        .iter()
-        .filter_map(|kind| Some(f64::from(plan.of(*kind)?.attempts) / noise(&plan, *kind).powi(2)));
+    let spent = kinds.iter().filter_map(|kind| {
+        Some(f64::from(plan.for_operation(*kind)?.attempts) / noise(&plan, *kind).powi(2))
+    });
     spent.sum::<f64>() / budget(job).unwrap()
 }
 
@@ -93,7 +93,7 @@ fn defaults_fit_unusual_targets_models_and_tables() {
         (text(0.3, FREQUENT), 1_300_000),
         (evaluated.clone(), 20_000_000),
     ] {
-        let job = JobSpec::from_toml(&text).unwrap().settled(&[records; 5]);
+        let job = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records; 5]);
         let plan = Plan::expected(&job, &[records; 5], false).expect(&text);
         let epsilon = plan.epsilon().unwrap().unwrap().epsilon;
         assert!(epsilon <= job.privacy.epsilon.unwrap(), "{epsilon}: {text}");
@@ -110,7 +110,7 @@ fn explicit_settings_stay_and_open_ones_get_the_rest() {
     let named = with_fairness("[evaluation]\nnoise_multiplier = 6.0\n", "");
     let named =
         text(2.0, &named).replace("[privacy]", "[privacy]\nstatistics_noise_multiplier = 9.0");
-    let job = JobSpec::from_toml(&named).unwrap().settled(&[1000; 5]);
+    let job = JobSpec::from_toml(&named).unwrap().with_resolved_defaults(&[1000; 5]);
     assert_eq!([Statistics, Evaluation].map(|kind| noise(&plan(&job), kind)), [9.0, 6.0]);
     let share = share(&job, &[Statistics, Evaluation, Fairness]);
     assert!((0.93..=0.95).contains(&share), "{share}");
@@ -126,7 +126,7 @@ fn a_job_without_a_target_and_a_manifest_keep_the_fixed_defaults() {
     manifest["privacy"].as_object_mut().unwrap().remove("statistics_noise_multiplier");
     manifest["evaluation"].as_object_mut().unwrap().remove("noise_multiplier");
     for job in [JobSpec::from_toml(&given).unwrap(), serde_json::from_value(manifest).unwrap()] {
-        let job = job.settled(&[1000; 5]);
+        let job = job.with_resolved_defaults(&[1000; 5]);
         assert_eq!(job.privacy.statistics_noise_multiplier, 20.0);
         assert_eq!(job.evaluation.unwrap().noise_multiplier, 10.0);
     }
@@ -136,10 +136,10 @@ fn a_job_without_a_target_and_a_manifest_keep_the_fixed_defaults() {
 fn evaluations_leave_most_to_training_under_older_versions() {
     let mut job = job(0.5, FREQUENT);
     job.assume_sequential_composition();
-    let job = job.settled(&[1000; 5]);
+    let job = job.with_resolved_defaults(&[1000; 5]);
     let share = share(&job, &[Operation::Evaluation]);
     assert!((0.098..=0.1).contains(&share), "{share}");
-    for version in [Version::FRESH, Version::BY_LOSSES] {
+    for version in [Version::FRESH, Version::WITH_LOSS_ACCOUNTANT] {
         let training = |job| {
             noise(
                 &Plan::derive(job, &[1000; 5], version, false, [0; 32]).unwrap(),

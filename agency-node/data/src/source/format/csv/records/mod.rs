@@ -1,22 +1,22 @@
 //! Splits a CSV file into records.
 //!
 //! Whether quoted cells may span lines is a property of the file, which no single record can change: see
-//! [`super::quoting`] and [`super::texts`]. An unclosed quotation mark invalidates only its own row.
+//! [`super::quoting`] and [`super::multiline`]. An unclosed quotation mark invalidates only its own row.
 
 mod standard;
 
 use std::io::{self, Read};
 
 use super::evidence::Evidence;
-use super::line::{Behind, Escape, MARK, begin, go_on};
+use super::line::{AfterQuote, Escape, QUOTE, parse_cells, parse_first_line};
 use super::lines::Lines;
+use super::multiline::{LineShape, TextRule};
 use super::quoting::QuoteEvidence;
 use super::record::Record;
-use super::simple::Form;
-use super::texts::{Look, TextRule};
+use super::simple::RowFormat;
 
 /// Maximum size in bytes of a multi-line quoted cell.
-const LONGEST_TEXT: usize = 16 << 20;
+const MAX_QUOTED_BYTES: usize = 16 << 20;
 
 /// The outcome of parsing a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,26 +31,26 @@ pub(crate) enum RecordStatus {
 
 /// The treatment of quoted cells that span lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Texts {
+pub(crate) enum MultilineMode {
     /// RFC 4180 with at most this many lines. The file's owner uses this mode to detect the dialect.
-    Any(u64),
+    Detect(u64),
     /// Every cell ends with its line.
-    OfOneLine,
+    SingleLine,
     /// Cells may span lines under this rule.
-    By(TextRule),
+    Rule(TextRule),
     /// Cells may span lines as in RFC 4180, with this escape style for quotation marks.
     Standard(Escape),
 }
 
 /// Reads records.
-pub(crate) struct Records<R> {
+pub(crate) struct RecordReader<R> {
     lines: Lines<R>,
     /// The cell delimiter.
     pub(crate) delimiter: u8,
     /// Number of cells in the header, or 0 while the header is being read.
     width: usize,
     /// The treatment of multi-line cells.
-    pub(super) texts: Texts,
+    pub(super) multiline: MultilineMode,
     /// Whether a multi-line cell has occurred.
     pub(crate) seen_multiline: bool,
     /// Evidence for choosing a multi-line rule.
@@ -61,7 +61,7 @@ pub(crate) struct Records<R> {
 
 /// Returns whether this many row-like lines in one quoted cell indicate a stray or missing quotation mark. The
 /// thresholds allow for sentences with one comma and for short lists.
-fn is_table(rows: u64, width: usize) -> bool {
+fn suggests_stray_quote(rows: u64, width: usize) -> bool {
     match width {
         0 | 1 => false,
         2 => rows >= 200,
@@ -69,7 +69,7 @@ fn is_table(rows: u64, width: usize) -> bool {
     }
 }
 
-impl<R: Read> Records<R> {
+impl<R: Read> RecordReader<R> {
     /// Reads the first bytes.
     ///
     /// # Errors
@@ -79,7 +79,7 @@ impl<R: Read> Records<R> {
             lines: Lines::new(source)?,
             delimiter,
             width: 0,
-            texts: Texts::Any(u64::MAX),
+            multiline: MultilineMode::Detect(u64::MAX),
             seen_multiline: false,
             evidence: Evidence::default(),
             quotes: QuoteEvidence::default(),
@@ -87,20 +87,20 @@ impl<R: Read> Records<R> {
     }
 
     /// Switches from the header to rows of `width` cells, and discards the evidence from the header.
-    pub(super) fn start(&mut self, width: usize, texts: Texts) {
-        (self.width, self.texts) = (width, texts);
+    pub(super) fn start(&mut self, width: usize, texts: MultilineMode) {
+        (self.width, self.multiline) = (width, texts);
         (self.seen_multiline, self.evidence) = (false, Evidence::default());
         self.quotes = QuoteEvidence::default();
     }
 
     /// Returns the buffered bytes from the next record on.
-    pub(crate) fn ahead(&self) -> &[u8] {
-        self.lines.ahead()
+    pub(crate) fn buffered(&self) -> &[u8] {
+        self.lines.buffered()
     }
 
     /// Iterates over the buffered lines, without their terminators.
-    pub(crate) fn lines_ahead(&self) -> impl Iterator<Item = &[u8]> {
-        self.lines.all_ahead()
+    pub(crate) fn buffered_lines(&self) -> impl Iterator<Item = &[u8]> {
+        self.lines.buffered_lines()
     }
 
     /// Buffers up to `count` lines, within the size limit of a quoted cell.
@@ -110,8 +110,8 @@ impl<R: Read> Records<R> {
     pub(super) fn load_lines(&mut self, count: usize) -> io::Result<()> {
         let mut start = 0;
         for _ in 0..count {
-            match self.lines.end(start)? {
-                Some(end) if end < LONGEST_TEXT => start = end + 1,
+            match self.lines.find_line_end(start)? {
+                Some(end) if end < MAX_QUOTED_BYTES => start = end + 1,
                 _ => break,
             }
         }
@@ -128,22 +128,22 @@ impl<R: Read> Records<R> {
     /// # Errors
     /// If reading the source fails.
     pub(crate) fn skip_line(&mut self) -> io::Result<()> {
-        let end = self.lines.end(0)?;
-        self.lines.consume(behind(end));
+        let end = self.lines.find_line_end(0)?;
+        self.lines.consume(next_line_start(end));
         Ok(())
     }
 
     /// Returns the row format for the fast path, or `None` if it cannot be used, as when every record is needed for
     /// dialect detection.
-    pub(super) fn simple_form(&self) -> Option<Form> {
-        let quoted = match self.texts {
-            Texts::Any(_) => return None,
-            Texts::OfOneLine | Texts::Standard(_) => false,
-            Texts::By(rule) => rule.quoted,
+    pub(super) fn simple_form(&self) -> Option<RowFormat> {
+        let quoted = match self.multiline {
+            MultilineMode::Detect(_) => return None,
+            MultilineMode::SingleLine | MultilineMode::Standard(_) => false,
+            MultilineMode::Rule(rule) => rule.quoted,
         };
         let (delimiter, line_end, width) = (self.delimiter, self.lines.line_end(), self.width);
-        let is_usual = !matches!(delimiter, MARK | b'\r' | b'\n');
-        is_usual.then_some(Form { delimiter, line_end, width, quoted })
+        let is_usual = !matches!(delimiter, QUOTE | b'\r' | b'\n');
+        is_usual.then_some(RowFormat { delimiter, line_end, width, quoted })
     }
 
     /// Advances past `bytes` bytes of whole lines that the fast path has read.
@@ -157,25 +157,25 @@ impl<R: Read> Records<R> {
     /// If reading the source fails.
     pub(crate) fn next(&mut self, record: &mut Record) -> io::Result<Option<RecordStatus>> {
         record.clear();
-        if self.lines.is_over()? {
+        if self.lines.is_exhausted()? {
             return Ok(None);
         }
         self.evidence.rows += 1;
-        let end = self.lines.end_or(MARK)?;
-        if end.and_then(|end| self.ahead().get(end)) != Some(&MARK) {
+        let end = self.lines.find_line_end_or(QUOTE)?;
+        if end.and_then(|end| self.buffered().get(end)) != Some(&QUOTE) {
             let line = self.line();
-            self.plain(end, record);
-            return Ok(Some(match self.texts {
-                Texts::By(rule) if rule.quoted => RecordStatus::Unquoted,
-                Texts::Any(_) if !record.is_blank() => {
+            self.read_unquoted(end, record);
+            return Ok(Some(match self.multiline {
+                MultilineMode::Rule(rule) if rule.quoted => RecordStatus::Unquoted,
+                MultilineMode::Detect(_) if !record.is_blank() => {
                     self.evidence.add_unquoted(line);
                     RecordStatus::Whole
                 }
                 _ => RecordStatus::Whole,
             }));
         }
-        let end = self.lines.end(0)?;
-        let status = match self.quoted(end, record)? {
+        let end = self.lines.find_line_end(0)?;
+        let status = match self.read_quoted(end, record)? {
             Ok(end) => {
                 self.lines.consume(end);
                 return Ok(Some(RecordStatus::Whole));
@@ -183,115 +183,124 @@ impl<R: Read> Records<R> {
             Err(status) => status,
         };
         record.clear();
-        self.plain(end, record);
+        self.read_unquoted(end, record);
         Ok(Some(status))
     }
 
     /// Reads a line without interpreting quotation marks, up to `end` or the end of the source.
-    fn plain(&mut self, end: Option<usize>, record: &mut Record) {
-        record.add_plain(self.lines.from(0, end), self.delimiter);
-        self.lines.consume(behind(end));
+    fn read_unquoted(&mut self, end: Option<usize>, record: &mut Record) {
+        record.add_plain(self.lines.slice(0, end), self.delimiter);
+        self.lines.consume(next_line_start(end));
     }
 
     /// Reads a record whose first line has quotation marks and ends at `end`. Returns the start of the next record, or
     /// the status if the file's rule rejects the record or its last quoted cell is not properly closed.
-    fn quoted(
+    fn read_quoted(
         &mut self,
         end: Option<usize>,
         record: &mut Record,
     ) -> io::Result<Result<usize, RecordStatus>> {
-        let (first, escape) = begin(self.lines.from(0, end), self.delimiter, self.width, record);
-        let look = Look::of(first, record, self.width);
-        let is_one = match self.texts {
-            Texts::Any(_) => true,
-            Texts::OfOneLine => first.open.is_none(),
-            Texts::By(rule) => rule.may_begin(&look),
-            Texts::Standard(escape) => return self.standard(end, first, escape, record),
+        let (first, escape) =
+            parse_first_line(self.lines.slice(0, end), self.delimiter, self.width, record);
+        let shape = LineShape::new(first, record, self.width);
+        let is_accepted = match self.multiline {
+            MultilineMode::Detect(_) => true,
+            MultilineMode::SingleLine => first.open.is_none(),
+            MultilineMode::Rule(rule) => rule.may_begin(&shape),
+            MultilineMode::Standard(escape) => {
+                return self.read_standard(end, first, escape, record);
+            }
         };
         let Some(open) = first.open else {
-            if let Texts::Any(_) = self.texts {
-                let (line, number) = (self.lines.from(0, end), self.lines.number());
+            if let MultilineMode::Detect(_) = self.multiline {
+                let (line, number) = (self.lines.slice(0, end), self.lines.number());
                 self.quotes.add_line(line, (first, escape), self.delimiter, number);
             }
-            self.evidence.add(&[look], self.lines.number());
-            return Ok(match (is_one, self.texts) {
-                (true, _) => Ok(behind(end)),
-                (false, Texts::By(rule)) if rule.quoted => Err(RecordStatus::Unquoted),
+            self.evidence.add(&[shape], self.lines.number());
+            return Ok(match (is_accepted, self.multiline) {
+                (true, _) => Ok(next_line_start(end)),
+                (false, MultilineMode::Rule(rule)) if rule.quoted => Err(RecordStatus::Unquoted),
                 (false, _) => Err(RecordStatus::Unclosed),
             });
         };
-        let Some(end) = end.filter(|_| is_one) else { return Ok(Err(RecordStatus::Unclosed)) };
-        let escape = match self.texts {
-            Texts::By(rule) if rule.backslashes => Escape::Backslash,
+        let Some(end) = end.filter(|_| is_accepted) else { return Ok(Err(RecordStatus::Unclosed)) };
+        let escape = match self.multiline {
+            MultilineMode::Rule(rule) if rule.backslashes => Escape::Backslash,
             _ => escape,
         };
-        let found = self.text(end, (open, escape), look, record)?;
-        if found.is_some() || escape == Escape::Backslash || !matches!(self.texts, Texts::Any(_)) {
+        let found = self.read_multiline(end, (open, escape), shape, record)?;
+        if found.is_some()
+            || escape == Escape::Backslash
+            || !matches!(self.multiline, MultilineMode::Detect(_))
+        {
             return Ok(found.ok_or(RecordStatus::Unclosed));
         }
         // The first line may not reveal the escape style, so retry with backslashes.
         record.clear();
         let escape = Escape::Backslash;
-        let first = go_on(self.lines.from(0, Some(end)), self.delimiter, escape, None, record);
+        let first =
+            parse_cells(self.lines.slice(0, Some(end)), self.delimiter, escape, None, record);
         let Some(open) = first.open else { return Ok(Err(RecordStatus::Unclosed)) };
-        let found = self.text(end, (open, escape), look, record)?;
+        let found = self.read_multiline(end, (open, escape), shape, record)?;
         self.evidence.backslashes |= found.is_some();
         Ok(found.ok_or(RecordStatus::Unclosed))
     }
 
     /// Continues a record whose first line ends at `end` inside a quoted cell. Returns the start of the next record, or
     /// `None` if the cell is not properly closed.
-    fn text(
+    fn read_multiline(
         &mut self,
         end: usize,
-        (open, escape): (Behind, Escape),
-        first: Look,
+        (open, escape): (AfterQuote, Escape),
+        first: LineShape,
         record: &mut Record,
     ) -> io::Result<Option<usize>> {
-        let (delimiter, width, texts) = (self.delimiter, self.width, self.texts);
+        let (delimiter, width, texts) = (self.delimiter, self.width, self.multiline);
         let (mut last, mut open) = (end, Some(open));
-        let (mut looks, mut scratch) = (vec![first], Record::default());
-        let (mut lines, mut rows, mut held) = (1, 0, 0);
+        let (mut shapes, mut scratch) = (vec![first], Record::default());
+        let (mut lines, mut rows, mut row_like_lines) = (1, 0, 0);
         let mut is_proper = first.line.is_proper;
         let quotes_all = self.evidence.quotes_every_row();
         while open.is_some() {
-            let end = self.lines.end(last + 1)?;
-            if last > LONGEST_TEXT || last + 1 >= self.ahead().len() {
+            let end = self.lines.find_line_end(last + 1)?;
+            if last > MAX_QUOTED_BYTES || last + 1 >= self.buffered().len() {
                 return Ok(None);
             }
-            let line = self.lines.from(last + 1, end);
-            let (alone, _) = begin(line, delimiter, width, &mut scratch);
-            let look = Look::of(alone, &scratch, width);
+            let line = self.lines.slice(last + 1, end);
+            let (alone, _) = parse_first_line(line, delimiter, width, &mut scratch);
+            let shape = LineShape::new(alone, &scratch, width);
             lines += 1;
             let is_over = match texts {
-                Texts::By(rule) => rule.ends_text(&look, lines),
-                Texts::Any(most) => {
-                    let is_row = look.is_proper_row() && (look.line.has_text || !quotes_all);
+                MultilineMode::Rule(rule) => rule.ends_text(&shape, lines),
+                MultilineMode::Detect(max_lines) => {
+                    let is_row =
+                        shape.is_proper_row() && (shape.line.has_quoted_cell || !quotes_all);
                     rows += u64::from(is_row);
-                    looks.push(look);
-                    lines > most || (rows + 1 == lines && is_table(rows, width))
+                    shapes.push(shape);
+                    lines > max_lines || (rows + 1 == lines && suggests_stray_quote(rows, width))
                 }
-                Texts::OfOneLine | Texts::Standard(_) => true,
+                MultilineMode::SingleLine | MultilineMode::Standard(_) => true,
             };
             if is_over {
                 return Ok(None);
             }
             // The original line terminator is part of the cell.
-            let behind = self.lines.from(0, Some(last)).len();
-            record.add(self.ahead().get(behind..=last).unwrap_or_default());
-            let found = go_on(line, delimiter, escape, open, record);
+            let content_end = self.lines.slice(0, Some(last)).len();
+            record.add(self.buffered().get(content_end..=last).unwrap_or_default());
+            let found = parse_cells(line, delimiter, escape, open, record);
             is_proper &= found.is_proper;
-            held += u64::from(found.open.is_some() && look.is_row);
-            let holds_too_many = matches!(texts, Texts::By(rule) if !rule.may_hold(held));
-            if found.has_rest || holds_too_many {
+            row_like_lines += u64::from(found.open.is_some() && shape.is_row);
+            let holds_too_many =
+                matches!(texts, MultilineMode::Rule(rule) if !rule.may_hold(row_like_lines));
+            if found.has_trailing_text || holds_too_many {
                 return Ok(None);
             }
-            (last, open) = (end.unwrap_or(self.ahead().len()), found.open);
+            (last, open) = (end.unwrap_or(self.buffered().len()), found.open);
         }
         self.seen_multiline = true;
-        self.evidence.add(&looks, self.lines.number());
-        if let Texts::Any(_) = texts {
-            let bytes = self.lines.from(0, Some(last));
+        self.evidence.add(&shapes, self.lines.number());
+        if let MultilineMode::Detect(_) = texts {
+            let bytes = self.lines.slice(0, Some(last));
             self.quotes.add_text(bytes, (is_proper, escape), self.lines.number());
         }
         Ok(Some(last + 1))
@@ -299,7 +308,7 @@ impl<R: Read> Records<R> {
 }
 
 /// Returns the offset after a line that ends at `end`, or at the end of the source.
-fn behind(end: Option<usize>) -> usize {
+fn next_line_start(end: Option<usize>) -> usize {
     end.map_or(usize::MAX, |end| end + 1)
 }
 
@@ -308,9 +317,9 @@ mod tests {
     use super::super::lines::CHUNK;
     use super::*;
 
-    fn read(text: &str, texts: Texts) -> Vec<(u64, RecordStatus, Vec<String>)> {
-        let mut records = Records::new(text.as_bytes(), b',').unwrap();
-        (records.texts, records.width) = (texts, 2);
+    fn read(text: &str, texts: MultilineMode) -> Vec<(u64, RecordStatus, Vec<String>)> {
+        let mut records = RecordReader::new(text.as_bytes(), b',').unwrap();
+        (records.multiline, records.width) = (texts, 2);
         let (mut record, mut all) = (Record::default(), Vec::new());
         loop {
             let line = records.line();
@@ -321,7 +330,7 @@ mod tests {
     }
 
     fn cells(text: &str) -> Vec<Vec<String>> {
-        read(text, Texts::Any(u64::MAX)).into_iter().map(|(.., cells)| cells).collect()
+        read(text, MultilineMode::Detect(u64::MAX)).into_iter().map(|(.., cells)| cells).collect()
     }
 
     #[test]
@@ -330,20 +339,21 @@ mod tests {
         let expected: [&[&str]; 3] =
             [&["a", "b, \"c\"", "d"], &["x\r\ny", "z", ""], &["5\" pipe", "ab", "3"]];
         assert_eq!(cells(text), expected);
-        let lines = read(text, Texts::Any(u64::MAX)).into_iter().map(|(line, ..)| line);
+        let lines = read(text, MultilineMode::Detect(u64::MAX)).into_iter().map(|(line, ..)| line);
         assert_eq!(lines.collect::<Vec<_>>(), [1, 2, 4]);
         assert_eq!(cells("a,b\r1,2\r"), [["a", "b"], ["1", "2"]]);
-        assert!(read("", Texts::OfOneLine).is_empty());
+        assert!(read("", MultilineMode::SingleLine).is_empty());
     }
 
     #[test]
     fn a_mark_that_nothing_closes_costs_its_own_row() {
         // No row between two stray quotes is lost, and no part of a quoted text becomes a row.
-        let rows = read("a,1\n\"b,2\nc,3\n5\",4\n\"d\",5\n", Texts::OfOneLine);
+        let rows = read("a,1\n\"b,2\nc,3\n5\",4\n\"d\",5\n", MultilineMode::SingleLine);
         assert_eq!(rows.iter().filter(|row| row.1 == RecordStatus::Whole).count(), 4);
         assert_eq!(cells("\"a\nx,1\nx,1\"\nb,2\n").len(), 2);
         for rest in ["4,5\n6,7\n", "4,\"5\"\n6,7\n", "4,\"\"\n6,7\n", "4,5\" pipe\n6,7\n"] {
-            let rows = read(&format!("1,2\n3,\"frame, 2 wheels\n{rest}"), Texts::OfOneLine);
+            let rows =
+                read(&format!("1,2\n3,\"frame, 2 wheels\n{rest}"), MultilineMode::SingleLine);
             let lines: Vec<_> = rows.iter().map(|(line, ..)| *line).collect();
             assert_eq!(lines, [1, 2, 3, 4], "{rest:?}");
             assert_eq!(rows[1].1, RecordStatus::Unclosed, "{rest:?}");
@@ -354,7 +364,7 @@ mod tests {
     #[test]
     fn a_text_of_rows_alone_is_a_mark_too_many() {
         let rows = "1,2\n".repeat(300);
-        let found = read(&format!("3,\"frame\n{rows}4,6\"\n"), Texts::Any(u64::MAX));
+        let found = read(&format!("3,\"frame\n{rows}4,6\"\n"), MultilineMode::Detect(u64::MAX));
         assert_eq!((found.len(), found[0].1), (302, RecordStatus::Unclosed));
     }
 

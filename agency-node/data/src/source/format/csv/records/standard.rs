@@ -5,14 +5,14 @@
 use std::io::{self, Read};
 use std::ops::Range;
 
-use super::super::line::{Escape, Line, go_on};
+use super::super::line::{Escape, Line, parse_cells};
 use super::super::record::Record;
-use super::{LONGEST_TEXT, RecordStatus, Records, behind};
+use super::{MAX_QUOTED_BYTES, RecordReader, RecordStatus, next_line_start};
 
-impl<R: Read> Records<R> {
+impl<R: Read> RecordReader<R> {
     /// Reads the record whose first line ends at `end`, and returns where the next one begins. `record` holds the cells of
     /// that line by itself, which `alone` describes.
-    pub(super) fn standard(
+    pub(super) fn read_standard(
         &mut self,
         end: Option<usize>,
         alone: Line,
@@ -20,7 +20,7 @@ impl<R: Read> Records<R> {
         record: &mut Record,
     ) -> io::Result<Result<usize, RecordStatus>> {
         // With a backslash in it, the line by itself may have been parsed with the other escape.
-        let may_continue = alone.open.is_some() || self.lines.from(0, end).contains(&b'\\');
+        let may_continue = alone.open.is_some() || self.lines.slice(0, end).contains(&b'\\');
         let mut whole = Record::default();
         if let Some(end) = end.filter(|_| may_continue)
             && let Some(last) = self.multiline_record(0..end, escape, &mut whole)?
@@ -28,11 +28,15 @@ impl<R: Read> Records<R> {
         {
             *record = whole;
             self.seen_multiline = true;
-            let (bytes, number) = (self.lines.from(0, Some(last.end)), self.lines.number());
+            let (bytes, number) = (self.lines.slice(0, Some(last.end)), self.lines.number());
             self.quotes.add_valid_text(bytes, (self.delimiter, self.width), number);
             return Ok(Ok(last.end + 1));
         }
-        Ok(if alone.open.is_none() { Ok(behind(end)) } else { Err(RecordStatus::Unclosed) })
+        Ok(if alone.open.is_none() {
+            Ok(next_line_start(end))
+        } else {
+            Err(RecordStatus::Unclosed)
+        })
     }
 
     /// Parses a valid record of several lines that begins with the line at `first`, and returns the bytes of its last line.
@@ -44,18 +48,18 @@ impl<R: Read> Records<R> {
     ) -> io::Result<Option<Range<usize>>> {
         let (mut line, mut open) = (first.clone(), None);
         loop {
-            let text = self.lines.from(line.start, Some(line.end));
-            let parsed = go_on(text, self.delimiter, escape, open, record);
+            let text = self.lines.slice(line.start, Some(line.end));
+            let parsed = parse_cells(text, self.delimiter, escape, open, record);
             if !parsed.is_proper || parsed.open.is_none() {
                 let is_valid = parsed.is_proper && open.is_some() && record.fits(self.width);
                 return Ok(is_valid.then_some(line));
             }
             // The line break belongs to the text, with its carriage return.
-            record.add(self.ahead().get(line.start + text.len()..=line.end).unwrap_or_default());
+            record.add(self.buffered().get(line.start + text.len()..=line.end).unwrap_or_default());
             let start = line.end + 1;
-            let end = self.lines.end(start)?.unwrap_or(self.ahead().len());
-            let is_too_large = start - first.start > LONGEST_TEXT || record.len() >= self.width;
-            if is_too_large || start >= self.ahead().len() {
+            let end = self.lines.find_line_end(start)?.unwrap_or(self.buffered().len());
+            let is_too_large = start - first.start > MAX_QUOTED_BYTES || record.len() >= self.width;
+            if is_too_large || start >= self.buffered().len() {
                 return Ok(None);
             }
             (line, open) = (start..end, parsed.open);
@@ -70,7 +74,7 @@ impl<R: Read> Records<R> {
         let Some(last) = self.multiline_record(line, escape, &mut scratch)? else {
             return Ok(false);
         };
-        let last = self.lines.from(last.start, Some(last.end));
-        Ok(!go_on(last, self.delimiter, escape, None, &mut scratch).is_proper)
+        let last = self.lines.slice(last.start, Some(last.end));
+        Ok(!parse_cells(last, self.delimiter, escape, None, &mut scratch).is_proper)
     }
 }

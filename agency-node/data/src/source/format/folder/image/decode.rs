@@ -21,8 +21,8 @@ const PNG: &[u8] = b"\x89PNG\r\n\x1a\n";
 const JPEG: &[u8] = b"\xff\xd8\xff";
 
 /// The messages for files that cannot be decoded.
-const OTHER: &str = "is neither PNG nor JPEG";
-const LARGE: &str = "is larger than 20,000 by 20,000 pixels, or than 512 MiB in memory";
+const UNKNOWN_FORMAT: &str = "is neither PNG nor JPEG";
+const TOO_LARGE: &str = "is larger than 20,000 by 20,000 pixels, or than 512 MiB in memory";
 const BROKEN: &str = "is damaged or truncated, or an unsupported kind of PNG or JPEG";
 
 /// Decodes a PNG or JPEG image.
@@ -34,19 +34,19 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Pixels, &'static str> {
         [] => Err("is empty"),
         _ if bytes.starts_with(PNG) => png(bytes),
         _ if bytes.starts_with(JPEG) => jpeg(bytes),
-        _ => Err(OTHER),
+        _ => Err(UNKNOWN_FORMAT),
     }
 }
 
-fn fits(width: usize, height: usize, bytes: usize) -> Result<(), &'static str> {
+fn check_size(width: usize, height: usize, bytes: usize) -> Result<(), &'static str> {
     let size = width.checked_mul(height).and_then(|pixels| pixels.checked_mul(bytes));
     let small = size.is_some_and(|size| size <= MAX_MEMORY);
-    if width <= MAX_SIDE && height <= MAX_SIDE && small { Ok(()) } else { Err(LARGE) }
+    if width <= MAX_SIDE && height <= MAX_SIDE && small { Ok(()) } else { Err(TOO_LARGE) }
 }
 
 fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
     let problem = |error: DecodingError| match error {
-        DecodingError::LimitsExceeded => LARGE,
+        DecodingError::LimitsExceeded => TOO_LARGE,
         _ => BROKEN,
     };
     let mut decoder = Decoder::new_with_limits(Cursor::new(bytes), Limits { bytes: MAX_MEMORY });
@@ -55,8 +55,8 @@ fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
     let (width, height) = (reader.info().width as usize, reader.info().height as usize);
     let (colours, depth) = reader.output_color_type();
     let samples = colours.samples();
-    fits(width, height, samples * if depth == BitDepth::Sixteen { 2 } else { 1 })?;
-    let mut values = vec![0; reader.output_buffer_size().ok_or(LARGE)?];
+    check_size(width, height, samples * if depth == BitDepth::Sixteen { 2 } else { 1 })?;
+    let mut values = vec![0; reader.output_buffer_size().ok_or(TOO_LARGE)?];
     reader.next_frame(&mut values).map_err(problem)?;
     if depth == BitDepth::Sixteen {
         // The nearest of 256 levels.
@@ -72,16 +72,16 @@ fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
     };
     if samples != channels {
         values =
-            values.chunks_exact(samples).flat_map(|point| &point[..channels]).copied().collect();
+            values.chunks_exact(samples).flat_map(|pixel| &pixel[..channels]).copied().collect();
     }
     Ok(Pixels { width, height, channels, values })
 }
 
 fn jpeg(bytes: &[u8]) -> Result<Pixels, &'static str> {
     // Use the format's own limit here, so that the size check below reports an oversized image.
-    let most = usize::from(u16::MAX);
+    let max_side = usize::from(u16::MAX);
     let options = DecoderOptions::default().set_strict_mode(false);
-    let options = options.set_max_width(most).set_max_height(most);
+    let options = options.set_max_width(max_side).set_max_height(max_side);
     let mut decoder = JpegDecoder::new_with_options(ZCursor::new(bytes), options);
     decoder.decode_headers().map_err(|_| BROKEN)?;
     let (width, height) = decoder.dimensions().ok_or(BROKEN)?;
@@ -89,7 +89,7 @@ fn jpeg(bytes: &[u8]) -> Result<Pixels, &'static str> {
         ColorSpace::Luma => (ColorSpace::Luma, 1),
         _ => (ColorSpace::RGB, 3),
     };
-    fits(width, height, channels)?;
+    check_size(width, height, channels)?;
     decoder.set_options(options.jpeg_set_out_colorspace(colours));
     let values = decoder.decode().map_err(|_| BROKEN)?;
     match values.len() == width * height * channels {

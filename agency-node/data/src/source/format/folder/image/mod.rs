@@ -30,7 +30,7 @@ fn one() -> u32 {
 
 impl Shape {
     /// Number of values: width times height times channels.
-    pub fn values(self) -> usize {
+    pub fn value_count(self) -> usize {
         self.width as usize * self.height as usize * self.channels as usize
     }
 
@@ -43,7 +43,9 @@ impl Shape {
         let values = pixels.saturating_mul(u64::from(self.channels));
         match (self.channels, values) {
             (1 | 3, 1..=MAX_VALUES) => Ok(()),
-            (1 | 3, _) => Err(format!("width, height and channels must give 1 to {MAX_VALUES} values")),
+            (1 | 3, _) => {
+                Err(format!("width, height and channels must give 1 to {MAX_VALUES} values"))
+            }
             _ => Err("channels must be 1 (grey) or 3 (red, green, blue)".into()),
         }
     }
@@ -54,7 +56,7 @@ impl Shape {
     /// The problem, as a phrase that follows the file name: `is ...`.
     pub(super) fn pixels(self, bytes: &[u8]) -> Result<Vec<u8>, &'static str> {
         let image = decode(bytes)?;
-        let image = if self.channels == 1 { image.grey() } else { image.coloured() };
+        let image = if self.channels == 1 { image.into_grey() } else { image.into_rgb() };
         let (width, height) = (self.width as usize, self.height as usize);
         Ok(match (image.width, image.height) == (width, height) {
             true => image.values,
@@ -75,19 +77,19 @@ struct Pixels {
 impl Pixels {
     /// Converts to luma with the weights of ITU-R BT.601. The result is bit-identical to Pillow's `convert("L")`, so a
     /// model sees the same values here as in Python.
-    fn grey(self) -> Self {
+    fn into_grey(self) -> Self {
         if self.channels == 1 {
             return self;
         }
-        let shade = |point: &[u8]| {
-            let part = |i: usize| u32::from(point[i]);
+        let shade = |pixel: &[u8]| {
+            let part = |i: usize| u32::from(pixel[i]);
             ((19_595 * part(0) + 38_470 * part(1) + 7_471 * part(2) + 32_768) >> 16) as u8
         };
         let values = self.values.chunks_exact(3).map(shade).collect();
         Self { channels: 1, values, ..self }
     }
 
-    fn coloured(self) -> Self {
+    fn into_rgb(self) -> Self {
         if self.channels == 3 {
             return self;
         }

@@ -54,15 +54,15 @@ fn the_database_sums_what_the_node_does() {
                     spec.person = Some(Person { column: "who".into(), records });
                     spec.tables.push(Tally { rows: true, persons: true, ..Tally::default() });
                 }
-                let expected = own.count(&spec, &[], grid, &mut Half).unwrap();
-                let found = records.count_at_source(&spec, &[], grid, &mut Half).unwrap();
+                let expected = own.compute_sums(&spec, &[], grid, &mut Half).unwrap();
+                let found = records.compute_sums_at_source(&spec, &[], grid, &mut Half).unwrap();
                 let case = format!("{way}\n{mapping}\n{spec:?}");
                 assert!(found.received.is_some(), "{case}\n{}", server.errors());
                 let pairs = found.sums.sums.iter().zip(&expected.sums).enumerate();
                 let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
-                assert!(found.is_whole || way == "indexed", "{case}");
+                assert!(found.covers_all_rows || way == "indexed", "{case}");
                 // If the whole table was read, the counts for the log match too.
-                if !differing.is_empty() || (found.is_whole && found.sums != expected) {
+                if !differing.is_empty() || (found.covers_all_rows && found.sums != expected) {
                     wrong.push(format!("{differing:?} {case}"));
                 }
                 with_rows += usize::from(expected.sums.iter().any(|sum| *sum != 0));

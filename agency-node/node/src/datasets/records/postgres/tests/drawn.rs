@@ -115,7 +115,7 @@ impl Dice {
             ("d" | "ts" | "tz", 1) => self.one_of(&[NO_MOMENTS], '|'),
             ("d" | "ts" | "tz", 2..6) => self.one_of(&[MOMENTS], '|'),
             ("d" | "ts" | "tz", _) => {
-                Moment::of_seconds(1_580_000_000 + (fraction * 3e7) as i64).to_string()
+                Moment::from_seconds(1_580_000_000 + (fraction * 3e7) as i64).to_string()
             }
             _ => self.one_of(&[TEXTS], '|'),
         };
@@ -193,7 +193,7 @@ impl Dice {
     fn constant(&mut self, column: &Column) -> f64 {
         let number = match column {
             Column::Time { part, .. } if self.below(8) > 0 => {
-                part.of(Moment::parse(&self.one_of(&[MOMENTS], '|')).unwrap()) as f64
+                part.extract(Moment::parse(&self.one_of(&[MOMENTS], '|')).unwrap()) as f64
             }
             _ => self.one_of(&[NUMBERS, NUMBERS, EXTREME], ' ').parse().unwrap(),
         };

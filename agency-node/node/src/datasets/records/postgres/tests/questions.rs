@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_data::query::pushdown::Counted;
+use tributary_data::query::pushdown::QueryOutcome;
 use tributary_dp::SecretRng;
 use tributary_job::query::{
     Accuracy, AnswerValue, Column, Comparison, Filter, Formula, Grid, Moments, Person, QuerySpec,
@@ -42,10 +42,10 @@ fn heart() -> Filter {
 }
 
 /// Counts, and compares with the node's own sums.
-fn count(records: &Records, own: &Records, spec: &QuerySpec) -> Counted {
+fn count(records: &Records, own: &Records, spec: &QuerySpec) -> QueryOutcome {
     let grid = Grid::finest(10_000);
-    let counted = records.count_at_source(spec, &[], grid, &mut Half).unwrap();
-    assert_eq!(counted.sums.sums, own.count(spec, &[], grid, &mut Half).unwrap().sums);
+    let counted = records.compute_sums_at_source(spec, &[], grid, &mut Half).unwrap();
+    assert_eq!(counted.sums.sums, own.compute_sums(spec, &[], grid, &mut Half).unwrap().sums);
     counted
 }
 
@@ -55,7 +55,7 @@ fn conditions_reach_indexes_where_the_agency_says_so_and_texts_of_a_question_nev
     server.sql(None, STAYS);
     let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
     let all = count(&server.records_with(None, QUERY, "", SUMS), &own, &cost(Some(heart())));
-    assert_eq!((all.sums.rows, all.is_whole, all.received), (10_000, true, Some(52)));
+    assert_eq!((all.sums.rows, all.covers_all_rows, all.received), (10_000, true, Some(52)));
     for unchosen in ["", "questions = 'rows'"] {
         let rows = server.records_with(None, QUERY, "", unchosen);
         assert_eq!(count(&rows, &own, &cost(None)).received, None);
@@ -63,7 +63,7 @@ fn conditions_reach_indexes_where_the_agency_says_so_and_texts_of_a_question_nev
     let _pool = server.pool("transaction");
     let records = server.records_with(Some("transaction"), QUERY, "", INDEXED);
     // Without an index each value would take a pass over the table.
-    assert!(count(&records, &own, &cost(Some(heart()))).is_whole);
+    assert!(count(&records, &own, &cost(Some(heart()))).covers_all_rows);
     let indexes = ["age", "cost", "dose", "at", "ward"]
         .map(|on| format!("CREATE INDEX {on} ON stays ({on});"));
     server.sql(None, &format!("{} ANALYZE stays", indexes.concat()));
@@ -101,10 +101,11 @@ fn on_a_coarse_grid_counts_are_exact_and_a_sum_is_one_of_the_steps_around_it() {
     let (records, spec) = (server.records_with(None, QUERY, "", SUMS), cost(None));
     let (grid, mut rng) = (Grid::finest(1 << 61), SecretRng::danger_deterministic([1; 32]));
     // Two steps for each 1000 from the middle: 2 * (50,005,000 / 7000 - 10,000) = -5712.86.
-    let mut sums = |_| records.count_at_source(&spec, &[], grid, &mut rng).unwrap().sums.sums;
+    let mut sums =
+        |_| records.compute_sums_at_source(&spec, &[], grid, &mut rng).unwrap().sums.sums;
     let found: std::collections::BTreeSet<_> = (0..30).map(&mut sums).collect();
     assert_eq!(found, [vec![20_000, 0, -5713], vec![20_000, 0, -5712]].into());
-    let hidden = records.count_at_source(&spec, &["Cost".into()], grid, &mut Half);
+    let hidden = records.compute_sums_at_source(&spec, &["Cost".into()], grid, &mut Half);
     assert!(hidden.unwrap_err().to_string().contains("cost"));
 }
 
@@ -167,7 +168,11 @@ fn rows_are_read_where_the_database_gives_up_and_not_where_somebody_cancels() {
     };
     assert_eq!(count(&records("room", 600), &own, &cost(None)).received, None);
     assert_eq!(count(&records("time", 2), &own, &cost(None)).received, None);
-    let cancelled =
-        records("cancel", 600).count_at_source(&cost(None), &[], Grid::finest(12), &mut Half);
+    let cancelled = records("cancel", 600).compute_sums_at_source(
+        &cost(None),
+        &[],
+        Grid::finest(12),
+        &mut Half,
+    );
     assert!(cancelled.unwrap_err().to_string().contains("57014"));
 }

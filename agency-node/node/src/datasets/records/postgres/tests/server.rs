@@ -30,7 +30,7 @@ impl Server {
         let Some(pgbouncer) =
             places.map(|place| place.join("pgbouncer")).find(|file| file.is_file())
         else {
-            return Postgres::missing("no PgBouncer on this machine").unwrap();
+            return Postgres::skip_test("no PgBouncer on this machine").unwrap();
         };
         Some(Self { postgres: Postgres::start_with("log_statement = all").unwrap()?, pgbouncer })
     }
@@ -66,8 +66,8 @@ impl Server {
              query_wait_timeout = 30\n"
         );
         std::fs::write(&file, settings).unwrap();
-        Postgres::hand_over(&folder).unwrap();
-        let mut command = Postgres::as_its_user(&self.pgbouncer);
+        Postgres::chown_to_server_user(&folder).unwrap();
+        let mut command = Postgres::command_as_server_user(&self.pgbouncer);
         let child = command.arg(&file).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         let mut pool = Pool(child);
         while !folder.join(format!(".s.PGSQL.{POOL_PORT}")).exists() {

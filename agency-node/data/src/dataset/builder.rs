@@ -1,0 +1,137 @@
+//! Incremental construction of a [`Dataset`]. Each row is appended to the columns and then discarded.
+
+use std::sync::OnceLock;
+
+use tributary_job::LabelRange;
+use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
+use tributary_job::spec::{DataSpec, FeatureSpec, Scaling};
+
+use super::chunked::ChunkedRows;
+use super::codes::Codes;
+use super::inputs::Inputs;
+use super::{CategoryCoverage, Dataset, Feature, TableId};
+use crate::holdout::ContentHash;
+use crate::persons::{Grouping, WindowGrouping};
+use crate::table::cells::TypedRow;
+
+/// Builds a dataset row by row.
+pub(super) struct Builder {
+    dataset: Dataset,
+    grouping: Option<Grouping>,
+    texts: Option<WindowGrouping>,
+    /// The holdout split key of each record, if there is a person column. It is computed here because identifiers are
+    /// not retained.
+    split_keys: ChunkedRows<u32>,
+}
+
+impl Builder {
+    /// Creates an empty builder.
+    pub(super) fn new(spec: &DataSpec) -> Self {
+        let feature = |f: &FeatureSpec| match f {
+            FeatureSpec::Numeric { scaling: Scaling::Standard, .. } => Feature::Numeric,
+            FeatureSpec::Numeric { scaling: Scaling::Unit, .. } => Feature::Plain(1),
+            FeatureSpec::Block { count, .. } => Feature::Plain(*count as usize),
+            FeatureSpec::Category { values, .. } => Feature::Category(values.len()),
+        };
+        let mut features = Vec::new();
+        for feature in spec.features.iter().map(feature) {
+            match (features.last_mut(), feature) {
+                // Adjacent plain columns are merged so that they can be copied as one slice.
+                (Some(Feature::Plain(width)), Feature::Plain(more)) => *width += more,
+                _ => features.push(feature),
+            }
+        }
+        if spec.text.is_some() {
+            features.push(Feature::Plain(spec.input_width()));
+        }
+        let count = |of: fn(&Feature) -> usize| features.iter().map(of).sum();
+        let widest = |of: fn(&Feature) -> usize| features.iter().map(of).max().unwrap_or(0);
+        let codes = widest(|f| if let Feature::Category(width) = f { *width } else { 0 });
+        let plain = count(|f| if let Feature::Plain(width) = f { *width } else { 0 });
+        let category_count = count(|f| usize::from(matches!(f, Feature::Category(_))));
+        let times_to_event = spec.label.duration.is_some();
+        let dataset = Dataset {
+            id: TableId::next(),
+            input_width: spec.input_width(),
+            numeric_count: spec.numeric_count(),
+            category_count,
+            features,
+            labels: Codes::new(spec.output_width().max(2)),
+            durations: ChunkedRows::new(usize::from(times_to_event)),
+            numerics: ChunkedRows::new(spec.numeric_count()),
+            categories: Codes::new(codes),
+            plain: Inputs::new(plain),
+            // A language model's token windows belong to no fairness group.
+            groups: ChunkedRows::new(if spec.is_language_model() { 0 } else { spec.groups.len() }),
+            persons: None,
+            texts: None,
+            category_coverage: vec![CategoryCoverage::default(); category_count],
+            clamped: vec![0; spec.features.len() + usize::from(spec.label.is_number())],
+            split_keys: OnceLock::new(),
+            has_labels: spec.has_label(),
+            language_model: spec.is_language_model(),
+            times_to_event,
+            label_range: LabelRange::from_label(&spec.label),
+            max_records: if spec.text.is_some() {
+                MAX_WINDOWS_PER_NODE
+            } else {
+                MAX_RECORDS_PER_NODE
+            },
+        };
+        let persons = spec.person_column.is_some();
+        let grouping = persons.then(|| Grouping::new(spec.records_per_person()));
+        let texts = (spec.is_language_model() && !persons).then(WindowGrouping::default);
+        Self { dataset, grouping, texts, split_keys: ChunkedRows::new(1) }
+    }
+
+    /// Adds a row unless its person has reached the record limit. Returns whether the row was added.
+    pub(super) fn push(&mut self, cells: &TypedRow) -> bool {
+        if let Some(grouping) = &mut self.grouping {
+            if !grouping.admit(&cells.person) {
+                return false;
+            }
+            self.split_keys.push([ContentHash::digest(&cells.person)]);
+        }
+        let data = &mut self.dataset;
+        if let Some(texts) = &mut self.texts {
+            texts.push(data.labels.len() as u32, cells.continues);
+        }
+        data.labels.push(Some(cells.label));
+        data.durations.push([cells.duration]);
+        data.numerics.push(cells.numerics.iter().map(|cell| cell.unwrap_or(f32::NAN)));
+        cells.categories.iter().for_each(|code| data.categories.push(*code));
+        let found = data.category_coverage.iter_mut().zip(&cells.categories);
+        found.for_each(|(list, code)| list.listed += u64::from(code.is_some()));
+        for number in &cells.unlisted {
+            if let Some(list) = data.category_coverage.get_mut(*number as usize) {
+                list.unlisted += 1;
+            }
+        }
+        for number in &cells.clamped {
+            if let Some(count) = data.clamped.get_mut(*number as usize) {
+                *count += 1;
+            }
+        }
+        data.plain.push(&cells.plain);
+        data.groups.push(cells.groups.iter().copied());
+        true
+    }
+
+    /// Completes the dataset after the last row.
+    pub(super) fn finish(self) -> Dataset {
+        let Self { mut dataset, grouping, texts, split_keys: mut places } = self;
+        dataset.labels.shrink();
+        dataset.durations.shrink();
+        dataset.numerics.shrink();
+        dataset.categories.shrink();
+        dataset.plain.finish();
+        dataset.groups.shrink();
+        if grouping.is_some() {
+            places.shrink();
+            dataset.split_keys = OnceLock::from(places);
+        }
+        dataset.persons = grouping.map(Grouping::finish);
+        dataset.texts = texts.map(WindowGrouping::finish);
+        dataset
+    }
+}

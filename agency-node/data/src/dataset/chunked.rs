@@ -1,0 +1,117 @@
+//! Chunked storage for long columns. Growing never copies existing chunks, so a table of fifty million records is never
+//! in memory twice while it is read.
+
+/// Values per chunk: one MiB of f32.
+const VALUES_PER_CHUNK: usize = 1 << 18;
+
+/// Fixed-width rows stored in chunks. Each row is contiguous.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ChunkedRows<T> {
+    width: usize,
+    /// A chunk has `1 << shift` rows.
+    shift: u32,
+    chunks: Vec<Vec<T>>,
+}
+
+impl<T: Copy> ChunkedRows<T> {
+    /// Creates empty storage for rows of `width` values.
+    pub(crate) fn new(width: usize) -> Self {
+        let rows = (VALUES_PER_CHUNK / width.max(1)).max(1);
+        Self { width, shift: rows.ilog2(), chunks: Vec::new() }
+    }
+
+    /// Wraps an existing vector as rows of width 1. No rows may be added afterwards.
+    pub(crate) fn from_values(values: Vec<T>) -> Self {
+        Self { width: 1, shift: usize::BITS - 1, chunks: vec![values] }
+    }
+
+    /// Appends a row, which must have `width` values.
+    pub(crate) fn push(&mut self, row: impl IntoIterator<Item = T>) {
+        if self.width == 0 {
+            return;
+        }
+        let full = self.width << self.shift;
+        if self.chunks.last().is_none_or(|chunk| chunk.len() >= full) {
+            // Most tables are small, so the first chunk grows on demand.
+            let capacity = if self.chunks.is_empty() { 0 } else { full };
+            self.chunks.push(Vec::with_capacity(capacity));
+        }
+        if let Some(chunk) = self.chunks.last_mut() {
+            chunk.extend(row);
+        }
+    }
+
+    /// The values of a row.
+    ///
+    /// # Panics
+    /// If there is no such row.
+    pub(crate) fn row(&self, row: usize) -> &[T] {
+        if self.width == 0 {
+            return &[];
+        }
+        let (chunk, within) = self.locate(row);
+        &self.chunks[chunk][within * self.width..(within + 1) * self.width]
+    }
+
+    /// Returns a row's chunk index and its index within that chunk.
+    pub(crate) fn locate(&self, row: usize) -> (usize, usize) {
+        (row >> self.shift, row & ((1 << self.shift) - 1))
+    }
+
+    /// Returns the number of chunks.
+    pub(crate) fn chunk_count(&self) -> usize {
+        self.chunks.len()
+    }
+
+    /// Returns a chunk's values. A caller that removes them must store those rows itself.
+    pub(crate) fn chunk_mut(&mut self, number: usize) -> &mut Vec<T> {
+        &mut self.chunks[number]
+    }
+
+    /// All values in order.
+    pub(crate) fn values(&self) -> impl Iterator<Item = T> + '_ {
+        self.chunks.iter().flatten().copied()
+    }
+
+    /// Number of values.
+    pub(crate) fn count(&self) -> usize {
+        self.chunks.iter().map(Vec::len).sum()
+    }
+
+    /// Releases unused capacity.
+    pub(crate) fn shrink(&mut self) {
+        self.chunks.iter_mut().for_each(Vec::shrink_to_fit);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_come_back_over_the_borders_of_pieces() {
+        for width in [1, 3, 784, VALUES_PER_CHUNK + 1] {
+            let rows = (2 * VALUES_PER_CHUNK / width).max(2) + 3;
+            let mut pieces = ChunkedRows::new(width);
+            for row in 0..rows {
+                pieces.push((0..width).map(|i| (row * 31 + i) as u32));
+            }
+            assert!(pieces.chunks.len() > 2, "{width}");
+            assert_eq!(pieces.count(), rows * width);
+            pieces.shrink();
+            for row in (0..rows).step_by(7).chain([rows - 1]) {
+                let own = pieces.row(row);
+                assert_eq!(own.len(), width);
+                assert_eq!(
+                    (own[0], own[width - 1]),
+                    (row as u32 * 31, (row * 31 + width - 1) as u32)
+                );
+            }
+        }
+        let mut none = ChunkedRows::<f32>::new(0);
+        none.push([]);
+        assert!(none.row(5).is_empty() && none.count() == 0);
+        let there = ChunkedRows::from_values(vec![4, 5, 6]);
+        assert_eq!((there.row(2), there.values().sum::<i32>()), (&[6][..], 15));
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads a job's records together with extra columns of the same rows, for local use by the table's owner.
+//!
+//! Both come from one pass, because a database may return rows in a different order next time. The extra columns have
+//! no effect on the records.
+
+use std::cell::RefCell;
+
+use tributary_job::plan::MAX_RECORDS_PER_NODE;
+use tributary_job::spec::DataSpec;
+
+use super::builder::Builder;
+use super::{DataError, Dataset};
+use crate::source::{Row, Table};
+use crate::table;
+use crate::table::bad_rows::{ReadMode, Skipped};
+
+impl Dataset {
+    /// Like [`Dataset::read_table_tolerant`], for a tabular job. Also calls `on_record` for each record, in order, with
+    /// a row that holds the cells of `columns`.
+    ///
+    /// # Errors
+    /// As [`Dataset::read_table_tolerant`], also about `columns`.
+    pub fn read_table_with_extra_columns(
+        table: &mut dyn Table,
+        spec: &DataSpec,
+        columns: &[String],
+        mut on_record: impl FnMut(&Row),
+    ) -> Result<(Self, Skipped), DataError> {
+        let others = RefCell::new(Row::default());
+        let mut both = SplitTable {
+            table,
+            columns,
+            job_column_count: 0,
+            whole: Row::default(),
+            others: &others,
+        };
+        let mut builder = Builder::new(spec);
+        let how = (ReadMode::Tolerant, MAX_RECORDS_PER_NODE as usize);
+        let skipped = table::read_table(&mut both, spec, how, |cells| {
+            let is_kept = builder.push(cells);
+            if is_kept {
+                on_record(&others.borrow());
+            }
+            is_kept
+        })?;
+        Ok((builder.finish(), skipped))
+    }
+}
+
+/// A table adapter that yields the job's columns and stores the extra columns of the current row separately.
+struct SplitTable<'a> {
+    table: &'a mut dyn Table,
+    columns: &'a [String],
+    /// Number of the job's columns.
+    job_column_count: usize,
+    whole: Row,
+    others: &'a RefCell<Row>,
+}
+
+impl Table for SplitTable<'_> {
+    fn wrapped(&self) -> Option<&dyn Table> {
+        Some(&*self.table)
+    }
+
+    fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
+        self.job_column_count = columns.len();
+        self.table.select(&[columns, self.columns].concat())
+    }
+
+    fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
+        if !self.table.next(&mut self.whole)? {
+            return Ok(false);
+        }
+        let (whole, mut others) = (&self.whole, self.others.borrow_mut());
+        row.start(whole.line(), self.job_column_count);
+        others.start(whole.line(), self.columns.len());
+        match whole.defect() {
+            Some(defect) => row.set_defect(defect),
+            None => {
+                (0..self.job_column_count).for_each(|at| row.copy(at, whole, at));
+                (0..self.columns.len())
+                    .for_each(|at| others.copy(at, whole, self.job_column_count + at));
+            }
+        }
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::CsvTable;
+    use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
+
+    #[test]
+    fn each_record_comes_with_the_other_cells_of_its_row() {
+        let age = FeatureSpec::numeric("age", 0.0, 100.0, Transform::Identity);
+        let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![age]);
+        let text = b"y,town,age\n1,Bern,30\n2,Rome,31\n0,\xff,32\n1\n0,,33\n";
+        let (mut on_record, mut scratch) = (Vec::new(), Vec::new());
+        let columns = ["town".to_owned(), "age".to_owned()];
+        let mut table = CsvTable::new(&text[..], b',').unwrap();
+        let read = Dataset::read_table_with_extra_columns(&mut table, &spec, &columns, |row| {
+            let town = String::from_utf8_lossy(row.cell(0).text(&mut scratch)).into_owned();
+            on_record.push((row.line(), town, row.number(1)));
+        });
+        let (data, skipped) = read.unwrap();
+        let age = crate::source::Number::Finite;
+        let wanted = [(2, "Bern", age(30.0)), (4, "\u{fffd}", age(32.0)), (6, "", age(33.0))];
+        assert_eq!(on_record, wanted.map(|(line, town, age)| (line, town.to_owned(), age)));
+        // Invalid cells in the extra columns do not cause rows to be skipped.
+        let alone = Dataset::read_tolerant(&text[..], &spec).unwrap();
+        assert_eq!((data.len(), skipped), (alone.0.len(), alone.1));
+    }
+}

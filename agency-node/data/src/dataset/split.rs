@@ -1,0 +1,242 @@
+//! The train/holdout split of a [`Dataset`]. It is derived from the stored columns, so it needs no extra memory while a
+//! table is read.
+
+use std::ops::Range;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use tributary_job::Version;
+
+use super::Dataset;
+use super::chunked::ChunkedRows;
+use crate::holdout::{ContentHash, is_held_out, split_keys};
+use crate::persons::Persons;
+
+impl Dataset {
+    /// Returns whether a record is held out for evaluation when the holdout fraction is `share`. The result depends on
+    /// the record's content and the number of identical records before it, or on its person if there is a person
+    /// column. The windows of a text stay together.
+    ///
+    /// The first call is slower, because it computes the split keys of all records.
+    ///
+    /// # Panics
+    /// If there is no such record.
+    pub fn is_held_out(&self, row: u32, share: f64) -> bool {
+        self.is_held_out_in(Version::NEWEST, row, share)
+    }
+
+    /// Returns whether a record is held out under the rule of the given manifest version.
+    ///
+    /// # Panics
+    /// If there is no such record.
+    pub fn is_held_out_in(&self, version: Version, row: u32, share: f64) -> bool {
+        let row = row as usize;
+        if version.numbers_equal_records() || self.persons.is_some() {
+            let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
+            return is_held_out(keys.row(row)[0], share);
+        }
+        let mut content = Vec::new();
+        self.add_content(row, &mut content);
+        is_held_out(ContentHash::digest(&content), share)
+    }
+
+    /// Sorts records, or texts if the dataset has them, by content rather than by position. Sums in this order are
+    /// bit-identical regardless of where identical units are in the table.
+    ///
+    /// # Panics
+    /// If there is no such record or text.
+    pub fn sort_by_content(&self, units: &mut [u32]) {
+        let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
+        let rows = |unit: u32| match &self.texts {
+            Some(texts) => self.windows(texts, unit as usize),
+            None => unit as usize..unit as usize + 1,
+        };
+        let split_key = |unit: u32| keys.row(rows(unit).start)[0];
+        let content = |unit: u32| {
+            let mut content = Vec::new();
+            rows(unit).for_each(|row| self.add_content(row, &mut content));
+            content
+        };
+        // Split keys rarely tie, so contents are rarely compared.
+        units.sort_by(|a, b| {
+            split_key(*a).cmp(&split_key(*b)).then_with(|| content(*a).cmp(&content(*b)))
+        });
+    }
+
+    /// Returns a hash of all split keys, which determine the holdout set for any fraction. It is independent of record
+    /// order.
+    ///
+    /// The hash must stay private, because it allows guesses about the table to be tested.
+    pub fn split_keys_hash(&self) -> Vec<u8> {
+        let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
+        let mut keys: Vec<u32> = (0..self.len()).map(|row| keys.row(row)[0]).collect();
+        keys.sort_unstable();
+        let mut context = Context::new(&SHA256);
+        keys.iter().for_each(|split_key| context.update(&split_key.to_le_bytes()));
+        context.finish().as_ref().to_vec()
+    }
+
+    fn compute_split_keys(&self) -> ChunkedRows<u32> {
+        let Some(texts) = &self.texts else {
+            return ChunkedRows::from_values(split_keys(self.len(), |row, out| {
+                self.add_content(row, out)
+            }));
+        };
+        let text_keys = split_keys(texts.len(), |text, out| {
+            self.windows(texts, text).for_each(|row| self.add_content(row, out));
+        });
+        let mut all = vec![0; self.len()];
+        for (text, split_key) in text_keys.into_iter().enumerate() {
+            all[self.windows(texts, text)].fill(split_key);
+        }
+        ChunkedRows::from_values(all)
+    }
+
+    /// Returns the range of all windows of a text, including those beyond the per-text limit.
+    fn windows(&self, texts: &Persons, text: usize) -> Range<usize> {
+        let first = |text: usize| texts.rows_of(text as u32)[0] as usize;
+        let end = if text + 1 < texts.len() { first(text + 1) } else { self.len() };
+        first(text)..end
+    }
+
+    /// Appends the bytes from which a record's split key is derived: everything that the job reads of it. Groups are
+    /// included, because otherwise inserting a record could shift keys between records that differ only in their group.
+    fn add_content(&self, row: usize, out: &mut Vec<u8>) {
+        out.extend(self.labels.get(row).unwrap_or_default().to_le_bytes());
+        out.extend(self.durations.row(row).iter().flat_map(|v| v.to_bits().to_le_bytes()));
+        let cell = |v: &f32| if v.is_nan() { u32::MAX } else { v.to_bits() };
+        out.extend(self.numerics.row(row).iter().flat_map(|v| cell(v).to_le_bytes()));
+        self.plain.add_bytes(row, out);
+        let categories = row * self.category_count..(row + 1) * self.category_count;
+        let code = |at| self.categories.get(at).unwrap_or(u32::MAX);
+        out.extend(categories.flat_map(|at| code(at).to_le_bytes()));
+        out.extend(self.groups.row(row));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::holdout::SplitKeyGenerator;
+    use tributary_job::spec::{DataSpec, FeatureSpec, GroupSpec, LabelSpec, Transform};
+
+    fn table(person: bool) -> Dataset {
+        let numeric = FeatureSpec::numeric("a", 0.0, 8.0, Transform::Identity);
+        let values = vec!["r".into(), "g".into()];
+        let category = FeatureSpec::Category { column: "c".into(), values };
+        let mut spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric, category]);
+        spec.person_column = person.then(|| "who".into());
+        let mut text = String::from("who,a,c,y\n");
+        for i in 0..200_u32 {
+            let a = if i % 5 == 0 { String::new() } else { (i % 3 * 4).to_string() };
+            text += &format!("p{},{a},{},{}\n", i / 2, ["r", "g", "b"][i as usize % 3], i % 2);
+        }
+        Dataset::read_csv(text.as_bytes(), &spec).unwrap()
+    }
+
+    #[test]
+    fn the_same_records_in_another_order_have_the_same_hash() {
+        let spec = DataSpec::new(
+            LabelSpec::binary("y", "1", "0"),
+            vec![FeatureSpec::numeric("a", 0.0, 9.0, Transform::Identity)],
+        );
+        let hash = |rows: &str| {
+            let data = Dataset::read_csv(format!("b,a,y\n{rows}").as_bytes(), &spec).unwrap();
+            data.split_keys_hash()
+        };
+        let first = hash("0,1,0\n0,1,0\n0,2,1\n");
+        assert_eq!(
+            hash("0,2,1\n7,1,0\n0,1,0\n"),
+            first,
+            "nor does a column count that the job does not read"
+        );
+        for other in ["0,1,0\n0,2,1\n", "0,1,0\n0,1,0\n0,3,1\n", "0,1,0\n0,2,1\n0,2,1\n"] {
+            assert_ne!(hash(other), first, "{other}");
+        }
+    }
+
+    /// The split must stay stable for nodes that have already trained, so the hashed bytes must match those of earlier
+    /// versions.
+    #[test]
+    fn a_records_place_follows_from_its_label_its_cells_and_its_number_among_equals() {
+        let data = table(false);
+        let mut draw = SplitKeyGenerator::default();
+        for i in 0..200_u32 {
+            let u = if i % 5 == 0 { u32::MAX } else { ((i % 3) as f32 - 1.0).to_bits() };
+            let mut content = (i % 2).to_le_bytes().to_vec();
+            content.extend(u.to_le_bytes());
+            content.extend([0, 1, u32::MAX][i as usize % 3].to_le_bytes());
+            let (numbered, alone) = (draw.next_key(&content), ContentHash::digest(&content));
+            for share in [0.1, 0.3, 0.7] {
+                assert_eq!(data.is_held_out(i, share), is_held_out(numbered, share), "{i}");
+                let first = Version::new(1).unwrap();
+                assert_eq!(data.is_held_out_in(first, i, share), is_held_out(alone, share), "{i}");
+            }
+        }
+    }
+
+    /// A group counts as content like a feature, and adding a record must not move any other.
+    #[test]
+    fn a_woman_more_leaves_men_who_are_like_her_where_they_are() {
+        let numeric = FeatureSpec::numeric("a", 0.0, 8.0, Transform::Identity);
+        let values = vec!["f".into(), "m".into()];
+        let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
+        let label = LabelSpec::binary("y", "1", "0");
+        let spec = DataSpec { groups, ..DataSpec::new(label, vec![numeric]) };
+        let men = |first: &str| -> Vec<bool> {
+            let text = format!("sex,a,y\n{first}{}", "f,1,1\nm,1,1\n".repeat(100));
+            let data = Dataset::read_csv(text.as_bytes(), &spec).unwrap();
+            let men = (0..data.len() as u32).filter(|row| data.groups(*row) == [1]);
+            men.map(|row| data.is_held_out(row, 0.5)).collect()
+        };
+        assert_eq!(men(""), men("f,1,1\n"));
+    }
+
+    /// An added duplicate goes to one side of the split. The other side keeps the same records in the same order.
+    #[test]
+    fn a_record_more_leaves_the_other_part_as_it_was() {
+        let spec = DataSpec::new(
+            LabelSpec::binary("y", "1", "0"),
+            vec![FeatureSpec::numeric("a", 0.0, 9.0, Transform::Identity)],
+        );
+        let rows: Vec<String> = (0..60).map(|i| format!("{},{}\n", i * 7 % 5, i % 2)).collect();
+        let parts = |rows: &[String]| {
+            let data = Dataset::read_csv(format!("a,y\n{}", rows.concat()).as_bytes(), &spec);
+            let data = data.unwrap();
+            [true, false].map(|held| {
+                let mut part: Vec<u32> = (0..data.len() as u32).collect();
+                part.retain(|row| data.is_held_out(*row, 0.4) == held);
+                let in_table: Vec<u32> =
+                    part.iter().map(|row| data.numerics.row(*row as usize)[0].to_bits()).collect();
+                data.sort_by_content(&mut part);
+                let content = |row: &u32| {
+                    let mut content = Vec::new();
+                    data.add_content(*row as usize, &mut content);
+                    content
+                };
+                (part.iter().map(content).collect::<Vec<_>>(), in_table)
+            })
+        };
+        let (before, mut moved) = (parts(&rows), 0);
+        for at in 0..30 {
+            let mut more = rows.clone();
+            more.insert(at, rows[59 - at].clone());
+            let after = parts(&more);
+            let same = [0, 1].map(|part| before[part].0 == after[part].0);
+            assert!(same == [true, false] || same == [false, true], "{at}: {same:?}");
+            let other = usize::from(same[1]);
+            moved += usize::from(before[other].1 != after[other].1);
+        }
+        assert!(moved > 0, "in the order of the table the other part would have changed");
+    }
+
+    #[test]
+    fn a_persons_records_go_together_in_every_version() {
+        let data = table(true);
+        let held = |version, row| data.is_held_out_in(Version::new(version).unwrap(), row, 0.4);
+        for row in 0..200 {
+            let split_key = ContentHash::digest(format!("p{}", row / 2).as_bytes());
+            assert_eq!(held(2, row), is_held_out(split_key, 0.4));
+            assert_eq!(held(1, row), held(2, row));
+        }
+    }
+}

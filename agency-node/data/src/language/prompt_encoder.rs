@@ -1,0 +1,71 @@
+//! Prompt encoding for inference with a released language model, using the template and end marker that it was trained
+//! with.
+
+use tributary_job::spec::TextSpec;
+
+use crate::assets::Assets;
+use crate::error::DataError;
+use crate::language::conversation::{ConversationEncoder, ConversationError, Message};
+use crate::language::prompts::AnswerEncoder;
+use crate::language::token_file::TextLayout;
+use crate::language::tokens::Tokenizer;
+use crate::source::Row;
+use crate::source::names::push_unique_column;
+
+/// Encodes prompts in a model's training format.
+#[derive(Debug)]
+pub struct PromptEncoder {
+    tokenizer: Tokenizer,
+    answers: AnswerEncoder,
+    conversations: Option<ConversationEncoder>,
+    columns: Vec<String>,
+}
+
+impl PromptEncoder {
+    /// Creates an encoder from a model's text specification. A tokenizer file is looked up in `assets`.
+    ///
+    /// # Errors
+    /// [`DataError::Tokenizer`] if that file is missing or does not match the specification.
+    pub fn open(text: &TextSpec, assets: &Assets) -> Result<Self, DataError> {
+        let tokenizer = Tokenizer::new(text, TextLayout::Windows, assets)?;
+        let mut columns: Vec<String> = Vec::new();
+        text.prompt_columns().for_each(|column| _ = push_unique_column(&mut columns, column));
+        let answers = AnswerEncoder::new(text, &tokenizer, &columns);
+        let conversations = ConversationEncoder::from_spec(text, &tokenizer);
+        Ok(Self { tokenizer, answers, conversations, columns })
+    }
+
+    /// Returns the columns that the prompt template refers to.
+    pub fn columns(&self) -> &[String] {
+        &self.columns
+    }
+
+    /// Tokenizes the prompt template, filled with one text per column in column order.
+    pub fn encode_prompt(&self, cells: &[String]) -> Vec<u32> {
+        let mut row = Row::default();
+        row.start(1, self.columns.len());
+        cells.iter().enumerate().for_each(|(at, cell)| row.set_text(at, cell.as_bytes()));
+        self.answers.prompt_tokens(&row, &self.tokenizer).unwrap_or_default()
+    }
+
+    /// The tokens that precede the assistant's answer to these messages; `None` if the model was not trained on
+    /// conversations.
+    pub fn encode_conversation(
+        &self,
+        messages: &[Message],
+    ) -> Option<Result<Vec<u32>, ConversationError>> {
+        Some(self.conversations.as_ref()?.encode_prompt(messages, &self.tokenizer))
+    }
+
+    /// Tokenizes a text for the model to continue.
+    pub fn encode_prefix(&self, text: &str) -> Vec<u32> {
+        let mut tokens = vec![self.tokenizer.separator()];
+        self.tokenizer.encode(text, &mut tokens);
+        tokens
+    }
+
+    /// Returns the tokens that end an answer. The slice is empty if answers run to the end of the context.
+    pub fn end_tokens(&self) -> &[u32] {
+        self.answers.end()
+    }
+}

@@ -1,0 +1,73 @@
+//! A cache of parsed tokenizers for reading many tables. Parsing takes longer than tokenizing a small table.
+//!
+//! A cached tokenizer never sees any text, because every table gets a copy. A node reads one table per job and does not
+//! use the cache.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use tokenizers::Tokenizer;
+
+/// Tokenizers by the SHA-256 of their files.
+type ByHash = Mutex<BTreeMap<String, Tokenizer>>;
+
+static CACHE: Mutex<Weak<ByHash>> = Mutex::new(Weak::new());
+
+/// A guard that keeps the process-wide cache alive. While one exists, each tokenizer file is parsed only once.
+#[derive(Debug)]
+pub struct TokenizerCache {
+    _all: Arc<ByHash>,
+}
+
+impl TokenizerCache {
+    /// Enables the cache until the last guard is dropped.
+    #[must_use]
+    pub fn enable() -> Self {
+        let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = cache.upgrade().unwrap_or_default();
+        *cache = Arc::downgrade(&all);
+        Self { _all: all }
+    }
+}
+
+/// Returns the cached tokenizer with this hash, or calls `parse`.
+pub(super) fn cached_or_parse<E>(
+    sha256: &str,
+    parse: impl FnOnce() -> Result<Tokenizer, E>,
+) -> Result<Tokenizer, E> {
+    let cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+    let Some(cache) = cache else { return parse() };
+    let mut all = cache.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(tokenizer) = all.get(sha256) {
+        return Ok(tokenizer.clone());
+    }
+    let tokenizer = parse()?;
+    all.insert(sha256.to_owned(), tokenizer.clone());
+    Ok(tokenizer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_parsed_once_while_somebody_keeps_it() {
+        let parsed = |hashes: &[&str]| {
+            let mut count = 0;
+            for hash in hashes {
+                let parse = || {
+                    count += 1;
+                    Ok::<_, ()>(Tokenizer::new(tokenizers::models::bpe::BPE::default()))
+                };
+                cached_or_parse(hash, parse).unwrap();
+            }
+            count
+        };
+        assert_eq!(parsed(&["a", "a"]), 2);
+        let cache = TokenizerCache::enable();
+        drop(TokenizerCache::enable());
+        assert_eq!(parsed(&["a", "b", "a", "b"]), 2);
+        drop(cache);
+        assert_eq!(parsed(&["a"]), 1);
+    }
+}

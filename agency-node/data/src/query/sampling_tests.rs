@@ -1,0 +1,141 @@
+//! Tests that per-person row sampling is bounded, uniform and independent of other persons.
+
+use proptest::prelude::*;
+use tributary_job::Version;
+use tributary_job::query::{Comparison, Filter, Key, Person, QuerySpec, Tally};
+
+use super::tests::{everything, moments, norm_squared, question, rows, sums_with_key};
+
+/// A query grouped by port, with at most `records` rows per person.
+fn of_persons(records: u32, tables: Vec<Tally>) -> QuerySpec {
+    let groups = vec![Key::Values { column: "port".into() }];
+    let person = Some(Person { column: "who".into(), records });
+    QuerySpec { groups, person, ..question(tables) }
+}
+
+#[test]
+fn of_each_person_so_many_rows_of_each_table_count() {
+    let late = Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 };
+    let persons = Tally { persons: true, ..rows() };
+    let tables = vec![rows(), Tally { filter: Some(late), ..rows() }, persons];
+    let table =
+        ["p,a,1,0", "p,b,1,0", "p,a,5,0", "q,a,5,0", "q,a,5,0", "q,a,5,0", ",a,5,0", "p,c,5,0"];
+    for (records, expected) in [(1, [2, 2, 2]), (2, [4, 4, 3]), (3, [6, 5, 4]), (9, [7, 5, 4])] {
+        let spec = of_persons(records, tables.clone());
+        for key in 0..50 {
+            let found = sums_with_key(&spec, &table, key);
+            let total = [0, 1, 2].map(|at| found.iter().skip(at).step_by(3).sum::<i64>() / 4);
+            assert_eq!(total, expected, "{records} rows, key {key}: {found:?}");
+        }
+    }
+    // Without a per-person bound, as in noise-free queries, all rows count: ports a, b, other and missing.
+    let all = [5, 4, 2, 1, 0, 1, 1, 1, 1, 0, 0, 0].map(|rows| 4 * rows);
+    assert_eq!(sums_with_key(&of_persons(u32::MAX, tables), &table, 1), all);
+}
+
+/// Sampling favours neither early rows nor cells with many rows.
+#[test]
+fn every_row_and_where_persons_are_counted_every_cell_is_as_likely() {
+    const KEYS: u64 = 4000;
+    let persons = Tally { persons: true, ..rows() };
+    let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
+    let of_others = ["q,a,0,0", "q,b,0,0"];
+    for (tally, visits, expected) in [
+        // Of six rows of p one is in a, two in b, and three elsewhere.
+        (rows(), ["a", "b", "b", "c", "c", "c"], [1.0 / 6.0, 2.0 / 6.0, 3.0 / 6.0]),
+        (persons, ["a", "b", "b", "c", "c", "c"], [1.0 / 3.0; 3]),
+    ] {
+        for records in [1, 2] {
+            let spec = of_persons(records, vec![tally.clone()]);
+            let table = visits.map(|port| format!("p,{port},0,0"));
+            let table: Vec<&str> = table.iter().map(String::as_str).collect();
+            let mut found = [0; 3];
+            for key in 0..KEYS {
+                let sums = sums_with_key(&spec, &table, key);
+                found.iter_mut().zip(sums).for_each(|(all, rows)| *all += rows / 4);
+            }
+            for (found, expected) in found.into_iter().zip(expected) {
+                let share = found as f64 / (KEYS * u64::from(records)) as f64;
+                // Four standard deviations.
+                assert!((share - expected).abs() < 0.032, "{records}: {share}, not {expected}");
+            }
+        }
+    }
+    // The value is sampled with its row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
+    let spec = QuerySpec { groups: Vec::new(), ..of_persons(1, vec![mean]) };
+    let table = ["p,a,0,0", of_others[0], "p,a,4,0", "p,a,8,0", "p,a,,0", of_others[1]];
+    let mut found = [0; 4];
+    for key in 0..KEYS {
+        let sums = sums_with_key(&spec, &table, key);
+        let at = match sums[..] {
+            [8, 4, -4] => 3,
+            // Subtract the other person's contribution, whose rows are all -1.
+            [8, 0, x] => ((x + 8) / 4) as usize,
+            _ => panic!("{sums:?}"),
+        };
+        found[at] += 1;
+    }
+    assert!(found.iter().all(|found| (900..1100).contains(found)), "{found:?}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(300))]
+
+    /// For every key and row order, the sums with a person equal the sums without them plus their own contribution,
+    /// which is within the norm.
+    #[test]
+    fn one_person_more_changes_nothing_about_the_others(
+        records in 1..7_u32, key in any::<u64>(),
+        table in prop::collection::vec((0..3_usize, 0..4_usize, 0..5_usize, 0..4_usize), 0..40),
+    ) {
+        let mut spec = everything();
+        let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
+        spec.tables.extend(["a", "b"].map(|name| Tally { filter: Some(port(name)), ..rows() }));
+        spec.tables.push(Tally { persons: true, ..rows() });
+        spec.person = Some(Person { column: "who".into(), records });
+        let spec = spec.with_person_weights(Version::NEWEST);
+        let table: Vec<String> = table.into_iter().map(|(who, port, x, y)| {
+            let (who, port) = (["p", "q", ""][who], ["a", "b", "c", ""][port]);
+            format!("{who},{port},{},{}", ["", "0", "4", "6", "8"][x], ["", "-1", "0.5", "1"][y])
+        }).collect();
+        let of = |who: &dyn Fn(&str) -> bool| {
+            let rows: Vec<&str> = table.iter().map(String::as_str).filter(|row| who(row)).collect();
+            sums_with_key(&spec, &rows, key)
+        };
+        let (all, alone) = (of(&|_| true), of(&|row| row.starts_with('p')));
+        let others = of(&|row| !row.starts_with('p'));
+        let sum: Vec<i64> = others.iter().zip(&alone).map(|(a, b)| a + b).collect();
+        prop_assert_eq!(&all, &sum);
+        let bound = 16 * spec.norm_squared(Version::NEWEST);
+        prop_assert!(norm_squared(&all, &others) <= bound);
+    }
+}
+
+/// One person can contribute to each of several mutually exclusive tables, and to as many cells as exist.
+#[test]
+fn the_norm_of_persons_is_reached() {
+    let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
+    let tables = ["a", "b"].map(|name| Tally { filter: Some(port(name)), ..rows() });
+    let persons = Tally { persons: true, ..rows() };
+    for (tables, groups, expected) in
+        [(tables.to_vec(), 0, 18), (vec![persons.clone()], 0, 1), (vec![persons], 1, 3)]
+    {
+        let mut spec = of_persons(3, tables);
+        spec.groups.truncate(groups);
+        let table = ["p,a,1,0", "p,b,1,0"].repeat(3);
+        let found = sums_with_key(&spec, &[table, vec!["p,c,1,0", "p,,1,0"]].concat(), 1);
+        assert_eq!(norm_squared(&found, &vec![0; found.len()]), 16 * expected);
+        assert_eq!(spec.norm_squared(Version::NEWEST), expected);
+    }
+}
+
+/// When the noise must also hide many rows, a person is counted with a weight above 1, which the answer divides out.
+#[test]
+fn persons_beside_rows_are_counted_in_larger_steps() {
+    let tables = vec![rows(), Tally { persons: true, ..rows() }];
+    let spec = QuerySpec { groups: Vec::new(), ..of_persons(16, tables) }
+        .with_person_weights(Version::NEWEST);
+    let found = sums_with_key(&spec, &["p,a,1,0"].repeat(20), 1);
+    assert_eq!(found, [4 * 16, 4 * 8]);
+    assert_eq!(norm_squared(&found, &[0, 0]), 16 * spec.norm_squared(Version::NEWEST));
+}

@@ -1,0 +1,237 @@
+//! The statistics that a survey collects for one column, and the findings derived from them.
+
+use tributary_value::calendar::Pattern;
+use tributary_value::matching::is_missing;
+
+use super::classes::{Class, Counts, Order};
+use super::inference::{FileEvidence, Inferred, UnresolvedSetting, consists_of};
+use super::{Ambiguity, Setting};
+use crate::source::restored::DATE_ORDERS;
+use crate::source::{ColumnType, Zone};
+
+/// Cells of a column that are examined for remarks only. No format depends on these examinations, so they may stop early.
+const MAX_EXAMINED: u64 = 1000;
+
+/// The survey statistics of one column.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ColumnStats {
+    pub(super) counts: Counts,
+    /// Whether a typed number is a floating-point number.
+    has_reals: bool,
+    /// The pattern, with the day first, of dates whose year has two digits, and how many were found.
+    short_years: Option<(String, u64)>,
+    /// Whether the first or the second number of such a date was above 12.
+    day_first: bool,
+    month_first: bool,
+    /// Whether any timestamp has a UTC offset.
+    pub(super) instants: bool,
+}
+
+impl ColumnStats {
+    /// Records a text; `missing` are the texts that mean a missing value.
+    pub(super) fn add(&mut self, text: &[u8], missing: &[String]) {
+        let class = Class::from_text(text);
+        let is_plain = matches!(class, Class::Small | Class::Unmarked | Class::Point);
+        // Dashes and spreadsheet errors (#NV, #DIV/0!) are placeholders for missing values.
+        let is_gap = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
+        let is_code = || missing.iter().any(|code| code.as_bytes() == text);
+        if (!is_plain && (is_gap() || is_missing(text))) || is_code() {
+            return;
+        }
+        self.counts[class] += 1;
+        if self.counts[class] > MAX_EXAMINED {
+            return;
+        }
+        if class == Class::StandardDate {
+            self.instants = self.instants || Zone::default().localised(text).is_some();
+        } else if class == Class::Other
+            && let Some((pattern, order)) = short_date(text)
+        {
+            let (first, second) = order.unwrap_or_default();
+            self.day_first |= first > 12;
+            self.month_first |= second > 12;
+            self.short_years.get_or_insert((pattern, 0)).1 += 1;
+        }
+    }
+
+    /// Records a cell that is a number by the file format's own type.
+    pub(super) fn add_typed(&mut self, is_whole: bool) {
+        self.counts[Class::Typed] += 1;
+        self.has_reals |= !is_whole;
+    }
+
+    /// The type to store for the column.
+    pub(super) fn column_type(&self, inferred: Inferred) -> Option<ColumnType> {
+        let counts = &self.counts;
+        let fractions = counts[Class::Point] + counts[Class::Comma] + counts.ambiguous_numbers();
+        match inferred {
+            Inferred::Numbers(_) if fractions == 0 && !self.has_reals => Some(ColumnType::Whole),
+            Inferred::Numbers(_) => Some(ColumnType::Numbers),
+            Inferred::Dates(_) => Some(ColumnType::Dates),
+            Inferred::Text | Inferred::Truth => None,
+        }
+    }
+
+    /// Describes the few cells that do not follow the inferred format, if there are any.
+    pub(super) fn outliers(&self, inferred: Inferred) -> Option<String> {
+        let counts = &self.counts;
+        let (cells, what) = match inferred {
+            Inferred::Numbers(Some(',')) => {
+                (counts.points(), "a decimal point among decimal commas")
+            }
+            Inferred::Numbers(None) => (
+                counts.commas() + counts[Class::AmbiguousComma],
+                "a comma or several points among decimal points; 12,5 is read as 12.5, 1.234 as a decimal, and 1,234 as missing",
+            ),
+            Inferred::Numbers(_) => (counts.commas(), "a decimal comma among decimal points"),
+            Inferred::Dates(None) => (
+                counts.sum(|class| matches!(class, Class::OrderedDate(_, Order::Ambiguous))),
+                "a date such as 3/4/2020, which is read as missing",
+            ),
+            Inferred::Dates(Some((row, order))) => (
+                counts.sum(|class| match class {
+                    Class::OrderedDate(own, found) => {
+                        own != row || ![order, Order::Same, Order::Ambiguous].contains(&found)
+                    }
+                    _ => false,
+                }),
+                "a date in another order or with another separator than the others",
+            ),
+            Inferred::Text | Inferred::Truth => return None,
+        };
+        (cells > 0).then(|| format!("{cells} of {} cells have {what}", counts.total()))
+    }
+
+    /// Warns of a column that is read as decimals by default, although nothing in it shows that and the file has decimal
+    /// commas.
+    pub(super) fn possible_thousands(
+        &self,
+        inferred: Inferred,
+        file: FileEvidence,
+    ) -> Option<String> {
+        let is_default = inferred == Inferred::Numbers(None) && self.counts.points() == 0;
+        (is_default && self.counts[Class::AmbiguousPoint] > 0 && file.has_commas()).then(|| {
+            "1.234 is read as a decimal number, although other columns have decimal commas. If it means thousands, set \
+             decimal = \",\" for this column"
+                .to_owned()
+        })
+    }
+
+    /// Describes an unresolved setting for the operator. The likelier value comes first.
+    pub(super) fn ambiguity(
+        &self,
+        column: &str,
+        unresolved: UnresolvedSetting,
+        suggests_comma: bool,
+    ) -> Ambiguity {
+        let counts = &self.counts;
+        let (points, commas) = (counts.points(), counts.commas());
+        let decimal = match commas > points + counts[Class::AmbiguousPoint]
+            || (suggests_comma && points == 0)
+        {
+            true => "decimal = \",\"  # or \".\"",
+            false => "decimal = \".\"  # or \",\"",
+        };
+        let date = |row: usize| {
+            let count = |order| counts[Class::OrderedDate(row, order)];
+            let [day, month] = DATE_ORDERS.get(row).copied().unwrap_or_default();
+            match count(Order::DayFirst) > count(Order::MonthFirst) {
+                true => format!("date = {day:?}  # or {month:?}"),
+                false => format!("date = {month:?}  # or {day:?}"),
+            }
+        };
+        let (setting, problem, line) = match unresolved {
+            UnresolvedSetting::Decimal if counts.ambiguous_numbers() == 0 => (
+                Setting::Decimal,
+                "its cells may be numbers with a decimal comma, or texts",
+                decimal.to_owned(),
+            ),
+            UnresolvedSetting::Decimal => (
+                Setting::Decimal,
+                "1,234 or 1.234 may be thousands or decimals",
+                decimal.to_owned(),
+            ),
+            UnresolvedSetting::MixedDecimals => (
+                Setting::Decimal,
+                "numbers with decimal points and with decimal commas: use one of them",
+                decimal.to_owned(),
+            ),
+            UnresolvedSetting::DateOrder(row) => {
+                (Setting::Date, "3/4/2020 may be March or April", date(row))
+            }
+            UnresolvedSetting::MixedDates(row) => (
+                Setting::Date,
+                "dates with the day first and with the month first: use one order",
+                date(row),
+            ),
+            UnresolvedSetting::Truth => (
+                Setting::Truth,
+                "t and f may be true and false, or codes",
+                "truth = true  # or false".to_owned(),
+            ),
+            UnresolvedSetting::Type => (
+                Setting::Type,
+                "its cells may be numbers, where 5.0 is 5, or codes",
+                "decimal = \".\"  # for codes, keep the section without this line".to_owned(),
+            ),
+        };
+        let (asks_for_setting, problem) = match unresolved {
+            UnresolvedSetting::Decimal => (true, format!("{problem}: {}", Ambiguity::SET_DECIMAL)),
+            UnresolvedSetting::DateOrder(_) => {
+                (true, format!("{problem}: {}", Ambiguity::SET_DATE_ORDER))
+            }
+            _ => (false, problem.to_owned()),
+        };
+        Ambiguity { column: column.to_owned(), setting, asks_for_setting, problem, line }
+    }
+
+    /// The setting that a column of dates with two-digit years needs. Their century is never inferred.
+    pub(super) fn century_ambiguity(&self, column: &str) -> Option<Ambiguity> {
+        let (pattern, found) = self.short_years.as_ref()?;
+        let others = self.counts[Class::Other];
+        if !consists_of(others * found / others.clamp(1, MAX_EXAMINED), &self.counts) {
+            return None;
+        }
+        let reverse = pattern.replace('M', "?").replace('D', "M").replace('?', "D");
+        let (first, patterns) = match (self.day_first, self.month_first) {
+            _ if pattern.contains("MON") => (pattern, format!("{pattern:?}")),
+            (true, false) => (pattern, format!("{pattern:?}")),
+            (false, true) => (&reverse, format!("{reverse:?}")),
+            _ => (pattern, format!("{pattern:?} or {reverse:?}")),
+        };
+        Some(Ambiguity {
+            column: column.to_owned(),
+            setting: Setting::FirstYear,
+            asks_for_setting: true,
+            problem: format!(
+                "two-digit years may be in any century: set date = {patterns} and the start of their 100-year range, \
+                 as in first_year = 1930"
+            ),
+            line: format!("date = {first:?}\nfirst_year = 1930"),
+        })
+    }
+}
+
+/// Recognises a date with a two-digit year. Returns its day-first pattern, and its first two numbers if the month is
+/// numeric.
+fn short_date(text: &[u8]) -> Option<(String, Option<(u32, u32)>)> {
+    let text = std::str::from_utf8(text)
+        .ok()
+        .filter(|text| text.starts_with(|c: char| c.is_ascii_digit()))?;
+    let mark = text.chars().find(|letter| !letter.is_ascii_digit())?;
+    let between = if mark.is_ascii_alphabetic() { String::new() } else { mark.to_string() };
+    let is_date = |pattern: &str| {
+        Pattern::new(pattern, Some(2000)).is_ok_and(|pattern| pattern.read(text).is_some())
+    };
+    let named = format!("D{between}MON{between}YY");
+    if is_date(&named) {
+        return Some((named, None));
+    }
+    let mut numbers = text.splitn(3, mark).filter(|_| matches!(mark, '/' | '-' | '.'));
+    let order = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+    let patterns = [format!("D{mark}M{mark}YY"), format!("M{mark}D{mark}YY")];
+    patterns
+        .iter()
+        .any(|pattern| is_date(pattern))
+        .then(|| (format!("D{mark}M{mark}YY"), Some(order)))
+}

@@ -1,0 +1,120 @@
+//! One-line descriptions of audit events. They include names and reasons from other parties, which must be treated as
+//! plain text.
+
+use super::Event;
+use super::event::Job;
+
+impl Event {
+    /// Describes the action, its actor and its reason.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Enrolled { agency, aggregator, by, .. } => {
+                format!("{by} enrolled this node as {agency} at {aggregator}")
+            }
+            Self::PolicyLoaded { version, .. } => {
+                format!("the daemon (version {version}) started and loaded its policy")
+            }
+            Self::OfferSeen { job, .. } => format!("{} was offered", describe_job(job)),
+            Self::RequestOpened { job, why } => {
+                format!("job {} waits for an approval: {why}", short_hash(job))
+            }
+            Self::JobRefused { job, why, .. } => {
+                format!("job {} was refused: {why}", short_hash(job))
+            }
+            Self::JobAccepted { job, grounds, .. } => {
+                format!("{} was accepted: {grounds}", describe_job(job))
+            }
+            Self::JobPaused { job, why, .. } => {
+                format!("job {} was paused: {why}", short_hash(job))
+            }
+            Self::JobResumed { job, grounds, .. } => {
+                format!("job {} resumed: {grounds}", short_hash(job))
+            }
+            Self::Release { job, round, operation, dataset, epsilon_spent, .. } => {
+                let spent = epsilon_spent.map(|spent| format!("; epsilon {spent:.3} is spent"));
+                let (job, spent) = (short_hash(job), spent.unwrap_or_default());
+                format!("job {job}, round {round}: {operation} on {dataset} was charged{spent}")
+            }
+            Self::RoundCertified { job, round, survivors, .. } => {
+                let agencies = survivors.len();
+                format!(
+                    "job {}, round {round}: a sum of {agencies} agencies is certified",
+                    short_hash(job)
+                )
+            }
+            Self::JobEnded { job, outcome } => {
+                format!("job {} ended at this node: {outcome}", short_hash(job))
+            }
+            Self::Approved { job, dataset, steward, expires, by, .. } => {
+                format!(
+                    "{steward} approved job {} on {dataset} until {expires} ({by})",
+                    short_hash(job)
+                )
+            }
+            Self::Denied { job, by, reason } => {
+                format!("{by} denied job {}: {reason}", short_hash(job))
+            }
+            Self::Revoked { job, by, reason } => {
+                format!("{by} revoked the approval of job {}: {reason}", short_hash(job))
+            }
+            Self::StudyOffered { study, excluded_by_terms, .. } => {
+                let excluded = if *excluded_by_terms { ", which its terms exclude" } else { "" };
+                format!(
+                    "{} asks for access to {}{excluded}: {}",
+                    study.by, study.dataset, study.title
+                )
+            }
+            Self::StudyApproved { study, dataset, steward, expires, own_networks, by, .. } => {
+                let study = short_hash(study);
+                let networks =
+                    if *own_networks { ", including its jobs' custom networks" } else { "" };
+                format!(
+                    "{steward} approved study {study} of {dataset} until {expires}{networks} ({by})"
+                )
+            }
+            Self::StudyDenied { study, by, reason } => {
+                format!("{by} denied study {}: {reason}", short_hash(study))
+            }
+            Self::StudyRevoked { study, by, reason } => {
+                format!("{by} revoked the approval of study {}: {reason}", short_hash(study))
+            }
+            Self::DatasetAdded { dataset, declared_records, by, .. } => {
+                format!("{by} registered {dataset} with {declared_records} declared records")
+            }
+            Self::DatasetChanged { dataset, is, .. } => {
+                format!("the file of {dataset} has changed: it is version {is}")
+            }
+            Self::DatasetMapped { dataset, is, by, .. } => {
+                format!("{by} changed the mapping of {dataset}: it is version {is}")
+            }
+            Self::DatasetWithdrawn { dataset, reason, by } => {
+                format!("{by} withdrew {dataset}: {reason}")
+            }
+            Self::Steward { what, steward, by, .. } => format!("{by}: steward {steward} {what}"),
+            Self::Peer { what, agency, by, .. } => format!("{by}: the key of {agency} {what}"),
+            Self::CertificateEnds { ends } => {
+                format!("this node's certificate expires at {ends} and has not been renewed")
+            }
+            Self::Operator { command, outcome, by } => format!("{by}, {command}: {outcome}"),
+            Self::RecordGap { lost, reason, by } => {
+                format!(
+                    "{by} continued the log after {} entries, of which some are lost: {reason}",
+                    lost.length
+                )
+            }
+        }
+    }
+}
+
+/// Describes a job by its name. A query's name is uninformative, so its description is added.
+fn describe_job(Job { name, dataset, asks, .. }: &Job) -> String {
+    match asks {
+        Some(asks) => format!("the query {name} on {dataset} ({})", asks.trim_end_matches('.')),
+        None => format!("the job {name} on {dataset}"),
+    }
+}
+
+/// Returns the hash prefix by which users identify a job or study.
+fn short_hash(hash: &str) -> &str {
+    hash.get(..12).unwrap_or(hash)
+}

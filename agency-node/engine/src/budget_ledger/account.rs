@@ -1,0 +1,317 @@
+//! A budget account: its limit, its spending and its open jobs.
+//!
+//! This module only applies entries in order. It is independent of the hash chain, signatures and the clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_dp::account::{AccountingMethod, Spent, UNPRICED, round_up};
+use tributary_job::Operation;
+
+use super::entry::ChargeEntry;
+use super::error::BudgetError;
+use super::grant::{DeltaCost, Grant};
+use super::limits::{BudgetLimit, BudgetStatus};
+use super::reservation::Reservation;
+
+/// The privacy budget of one dataset, or of several that share it.
+#[derive(Debug, Clone)]
+pub struct BudgetAccount {
+    /// The budget limit and the Renyi order.
+    pub limit: BudgetLimit,
+    /// Jobs that may still charge.
+    pub open: BTreeMap<String, Reservation>,
+    /// Jobs that have ended. They are never reopened.
+    pub closed: BTreeSet<String>,
+    /// Jobs without differential privacy. After the first one, no epsilon bounds the privacy loss of these records.
+    pub unprotected: BTreeSet<String>,
+    /// Whether the account is treated as fully spent because ledger entries were lost.
+    pub written_off: bool,
+    /// Total charges of closed jobs.
+    pub(super) settled: Spent,
+    /// The delta that closed jobs consumed apart from their noise.
+    pub(super) settled_delta: DeltaCost,
+    /// Every charge with its time.
+    pub(super) history: Vec<super::year::Charge>,
+    /// The charge of each closed job, in Gaussian differential privacy.
+    pub(super) gaussian_by_job: BTreeMap<String, f64>,
+    /// Charges of closed jobs, keyed by the study and by the project that they name.
+    pub(super) studies: BTreeMap<String, Spent>,
+}
+
+impl BudgetAccount {
+    pub(super) fn new(limit: BudgetLimit) -> Self {
+        Self {
+            limit,
+            open: BTreeMap::new(),
+            closed: BTreeSet::new(),
+            unprotected: BTreeSet::new(),
+            written_off: false,
+            settled: Spent::default(),
+            settled_delta: DeltaCost::default(),
+            history: Vec::new(),
+            gaussian_by_job: BTreeMap::new(),
+            studies: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the total of all charges, which are permanent.
+    pub fn charged(&self) -> Spent {
+        self.open.values().map(Reservation::charged).fold(self.settled, Spent::plus)
+    }
+
+    /// Returns the charges of closed jobs plus the full reservations of open jobs.
+    pub fn committed(&self) -> Spent {
+        self.open.values().map(Reservation::reserved).fold(self.settled, Spent::plus)
+    }
+
+    /// Like [`Self::charged`], but omits the given open jobs wherever their later releases cost as much as a separate
+    /// job. That applies in Gaussian differential privacy, and where each privacy unit pays for only one of a job's two
+    /// parts: the more expensive part may change later, and the difference of the two totals bounds neither part.
+    pub(super) fn charged_without(&self, jobs: &BTreeSet<String>) -> Spent {
+        let sum = |counts: &dyn Fn(&String, &Reservation) -> bool| {
+            let open = self.open.iter().filter(|(job, open)| counts(job, open));
+            open.map(|(_, open)| open.charged()).fold(self.settled, Spent::plus)
+        };
+        Spent {
+            rdp: sum(&|job, open| !jobs.contains(job) || !open.has_parts()).rdp,
+            gaussian: sum(&|job, _| !jobs.contains(job)).gaussian,
+        }
+    }
+
+    /// Returns the delta that open and closed jobs consume apart from their noise.
+    pub fn delta_terms(&self) -> DeltaCost {
+        let open = self.open.values().filter_map(|r| r.grant.as_ref());
+        open.fold(self.settled_delta, |sum, grant| sum.plus(&grant.delta))
+    }
+
+    /// Like [`Self::delta_terms`], but omits the given open jobs.
+    pub(super) fn delta_terms_without(&self, jobs: &BTreeSet<String>) -> DeltaCost {
+        let open = self.open.iter().filter(|(job, _)| !jobs.contains(*job));
+        let open = open.filter_map(|(_, reservation)| reservation.grant.as_ref());
+        open.fold(self.settled_delta, |sum, grant| sum.plus(&grant.delta))
+    }
+
+    /// Returns whether anything has been charged.
+    pub(super) fn has_spent(&self) -> bool {
+        self.charged() != Spent::default()
+    }
+
+    /// Returns the spent and remaining epsilon.
+    pub fn status(&self) -> BudgetStatus {
+        BudgetStatus {
+            unprotected: !self.unprotected.is_empty(),
+            written_off: self.written_off,
+            ..self.limit.status(&self.charged(), &self.committed(), &self.delta_terms())
+        }
+    }
+
+    /// Opens a job with a grant, if it fits.
+    pub(super) fn grant(
+        &mut self,
+        dataset: &str,
+        (job, scope_keys): (&str, Vec<String>),
+        g: &Grant,
+    ) -> Result<(), BudgetError> {
+        let count = self.check_grant(dataset, job, g)?;
+        let mut open = Reservation::new(Some(g.clone()));
+        open.scope_keys = scope_keys;
+        self.open.insert(job.to_owned(), open);
+        if count == AccountingMethod::Renyi {
+            self.exhaust_gaussian_accounting();
+        }
+        Ok(())
+    }
+
+    /// Checks that a job could be opened with this grant, and returns the accounting method under which it fits.
+    pub(super) fn check_grant(
+        &self,
+        dataset: &str,
+        job: &str,
+        g: &Grant,
+    ) -> Result<AccountingMethod, BudgetError> {
+        self.check_new(job)?;
+        if !g.is_valid() {
+            return Err(BudgetError::BadCost);
+        }
+        if !g.unit.covers(self.limit.unit) {
+            let (dataset, registered) = (dataset.to_owned(), self.limit.unit);
+            return Err(BudgetError::UnitMismatch { dataset, registered, job: g.unit });
+        }
+        let room = self.limit.terms().method_with_room(&self.committed(), &g.reserved());
+        let count = room.ok_or_else(|| self.exhausted_error(dataset, g.reserved()))?;
+        if self.limit.delta_share(&self.delta_terms().plus(&g.delta)) > 1.0 {
+            let (dataset, delta) = (dataset.to_owned(), self.limit.delta);
+            return Err(BudgetError::DeltaExhausted { dataset, delta, jobs: self.closed.len() });
+        }
+        Ok(count)
+    }
+
+    /// Marks the Gaussian accounting as exhausted, because it is valid only while it covers all spending.
+    fn exhaust_gaussian_accounting(&mut self) {
+        if self.limit.gaussian.is_some() {
+            self.settled.gaussian = self.settled.gaussian.max(UNPRICED);
+        }
+    }
+
+    /// Returns whether Gaussian accounting covers all open jobs with one more release. Reservations may exceed a limit
+    /// that was lowered later, or that absorbed spending has consumed. A single open job may then continue until its
+    /// charges reach the limit. Several may not, because they would compete for the remainder.
+    fn gaussian_accounting_covers(&self, additional: Spent) -> bool {
+        let all =
+            if self.open.len() > 1 { self.committed() } else { self.charged().plus(additional) };
+        self.limit.terms().covers(&all, AccountingMethod::Gaussian)
+    }
+
+    /// Opens a job as version 0.1 did: with attempt counts for two kinds of release, whose prices are given by the
+    /// charges.
+    pub(super) fn reserve_v1(
+        &mut self,
+        dataset: &str,
+        job: &str,
+        rdp: f64,
+        lines: BTreeMap<Operation, u32>,
+    ) -> Result<(), BudgetError> {
+        self.check_new(job)?;
+        if round_up(self.committed().rdp + rdp) > self.limit.rdp * (1.0 + 1e-8) {
+            return Err(self.exhausted_error(dataset, Spent { rdp, gaussian: UNPRICED }));
+        }
+        self.open.insert(job.to_owned(), Reservation::new(Some(Grant::from_v1(rdp, lines))));
+        Ok(())
+    }
+
+    pub(super) fn open_unprotected(&mut self, job: &str) -> Result<(), BudgetError> {
+        self.check_new(job)?;
+        self.open.insert(job.to_owned(), Reservation::new(None));
+        self.unprotected.insert(job.to_owned());
+        Ok(())
+    }
+
+    pub(super) fn charge(
+        &mut self,
+        charge: &ChargeEntry,
+        rdp: f64,
+        at: &str,
+    ) -> Result<(), BudgetError> {
+        let open = self.open.get_mut(&charge.job);
+        open.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?.pay(charge, rdp)?;
+        self.history.push(super::year::Charge::new(at, &charge.job, rdp));
+        if rdp > 0.0 && !self.gaussian_accounting_covers(Spent::default()) {
+            self.exhaust_gaussian_accounting();
+        }
+        Ok(())
+    }
+
+    /// Rejects a further release if it fits under neither accounting method.
+    pub(super) fn check_charge(
+        &self,
+        dataset: &str,
+        charge: &ChargeEntry,
+        rdp: f64,
+    ) -> Result<(), BudgetError> {
+        let Some(open) = self.open.get(&charge.job) else { return Ok(()) };
+        let additional = Spent { rdp, gaussian: open.marginal_gaussian_cost(charge.kind) };
+        let covered = self.gaussian_accounting_covers(additional)
+            || self.limit.terms().covers(&self.charged().plus(additional), AccountingMethod::Renyi);
+        if rdp == 0.0 || covered { Ok(()) } else { Err(self.exhausted_error(dataset, additional)) }
+    }
+
+    /// Marks a charged attempt as sent. Fails if it is not charged with this payload or is already marked.
+    pub(super) fn mark_sent(
+        &mut self,
+        job: &str,
+        number: (u32, u16),
+        payload: &str,
+    ) -> Result<(), BudgetError> {
+        let attempt = self.open.get_mut(job).and_then(|r| r.attempts.get_mut(&number));
+        match attempt {
+            Some(attempt) if attempt.payload == payload && !attempt.sent => {
+                attempt.sent = true;
+                Ok(())
+            }
+            _ => {
+                let (round, attempt) = number;
+                Err(BudgetError::NotCharged { job: job.to_owned(), round, attempt })
+            }
+        }
+    }
+
+    pub(super) fn close(&mut self, job: &str) -> Result<(), BudgetError> {
+        let reservation =
+            self.open.remove(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
+        self.settled = self.settled.plus(reservation.charged());
+        self.gaussian_by_job.insert(job.to_owned(), reservation.charged().gaussian);
+        reservation.scope_keys.iter().for_each(|key| self.settle_study(key, reservation.charged()));
+        // The delta terms of masks and samplers apply from the first release.
+        if let Some(grant) = reservation.grant.filter(|_| !reservation.attempts.is_empty()) {
+            self.settled_delta = self.settled_delta.plus(&grant.delta);
+        }
+        self.closed.insert(job.to_owned());
+        Ok(())
+    }
+
+    /// Adds another ledger's spending, even if it exceeds the limit. No further job fits in that case.
+    pub(super) fn absorb(
+        &mut self,
+        spent: Spent,
+        delta: &DeltaCost,
+        unprotected: &[String],
+        at: &str,
+    ) {
+        const JOB: &str = "another book";
+        self.settled = self.settled.plus(spent);
+        self.settled_delta = self.settled_delta.plus(delta);
+        self.unprotected.extend(unprotected.iter().cloned());
+        self.history.push(super::year::Charge::new(at, JOB, spent.rdp));
+        let paid = self.gaussian_by_job.entry(JOB.to_owned()).or_default();
+        *paid = round_up(*paid + spent.gaussian);
+    }
+
+    /// Permanently lowers the limit.
+    pub(super) fn tighten(&mut self, epsilon: f64) -> Result<(), BudgetError> {
+        self.limit = self.limit.tightened(epsilon).ok_or(BudgetError::NotTighter {
+            limit: self.limit.epsilon,
+            least: self.limit.terms().min_epsilon(),
+        })?;
+        Ok(())
+    }
+
+    /// Treats the entire remaining budget as charged.
+    pub(super) fn write_off(&mut self) {
+        self.written_off = true;
+        self.settled = self.committed().max(self.full_budget());
+        self.settled_delta = self.delta_terms();
+        for (job, open) in std::mem::take(&mut self.open) {
+            open.scope_keys.iter().for_each(|key| self.settle_study(key, open.reserved()));
+            self.closed.insert(job);
+        }
+    }
+
+    /// Returns an amount that exhausts the budget.
+    pub(super) fn full_budget(&self) -> Spent {
+        Spent { rdp: self.limit.rdp.max(f64::MIN_POSITIVE), gaussian: UNPRICED }
+    }
+
+    fn check_new(&self, job: &str) -> Result<(), BudgetError> {
+        if self.closed.contains(job) {
+            return Err(BudgetError::Ended(job.to_owned()));
+        }
+        match self.open.contains_key(job) {
+            true => Err(BudgetError::AlreadyReserved(job.to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    fn exhausted_error(&self, dataset: &str, additional: Spent) -> BudgetError {
+        let status = self.status();
+        let would_be = self.limit.epsilon_at(&self.committed().plus(additional));
+        BudgetError::Exhausted(Box::new(super::BudgetShortfall {
+            dataset: dataset.to_owned(),
+            would_be,
+            committed: status.committed,
+            reserved: status.committed - status.spent,
+            limit: status.limit,
+            delta: status.delta,
+            advice: None,
+        }))
+    }
+}

@@ -1,0 +1,130 @@
+//! Suggests a number of rounds or a noise multiplier with which a job would fit the remaining budget.
+//!
+//! The search uses only public parameters and prices a few variants of the job. It is independent of the accounts.
+
+use tributary_dp::{Release, ReleaseParameters};
+
+use super::grant::{JobCost, PlannedReleases};
+
+/// Upper limit of the search, beyond any useful noise multiplier.
+const MAX_NOISE_MULTIPLIER: f64 = 1e6;
+
+/// Number of bisection steps. Each step may take a few milliseconds.
+const ROUND_SEARCH_STEPS: usize = 7;
+const NOISE_SEARCH_STEPS: usize = 5;
+
+/// Settings with which a job would fit the budget.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct BudgetAdvice {
+    /// Approximately the maximum number of training rounds that fit at the planned noise, and the number of spare
+    /// attempts.
+    pub rounds: Option<(u32, u32)>,
+    /// The planned noise multiplier of training or of the query, if it is known.
+    pub planned_noise: Option<f64>,
+    /// Approximately the minimum noise multiplier that fits at the planned number of rounds.
+    pub noise_multiplier: Option<f64>,
+}
+
+impl BudgetAdvice {
+    /// Finds settings for a job that does not fit. `budget_fraction` returns the fraction of the remaining budget that
+    /// a variant of the job would use.
+    pub(super) fn find(cost: &JobCost, budget_fraction: impl Fn(&JobCost) -> f64) -> Self {
+        let main = cost.main_operation().and_then(|kind| Some((kind, cost.releases.get(&kind)?)));
+        let Some((kind, planned)) = main else { return Self::default() };
+        let with = |main: Option<PlannedReleases>| {
+            let mut other = cost.clone();
+            match main {
+                Some(main) => drop(other.releases.insert(kind, main)),
+                None => drop(other.releases.remove(&kind)),
+            }
+            budget_fraction(&other)
+        };
+        if cost.releases.len() > 1 && with(None) >= 1.0 {
+            return Self::default();
+        }
+        // A query has one round.
+        let releases = if kind.is_training() { find_release_count(planned, with) } else { None };
+        let rounds = releases.and_then(|count| count.checked_sub(planned.spare));
+        Self {
+            rounds: rounds.filter(|rounds| *rounds > 0).map(|rounds| (rounds, planned.spare)),
+            planned_noise: planned.parameters.as_ref().map(|p| p.noise_multiplier),
+            noise_multiplier: find_noise_multiplier(planned, with),
+        }
+    }
+}
+
+/// Returns a number of main releases that fits the budget.
+fn find_release_count(
+    planned: &PlannedReleases,
+    budget_fraction: impl Fn(Option<PlannedReleases>) -> f64,
+) -> Option<u32> {
+    let (mut low, mut high) = (0, planned.count);
+    for _ in 0..ROUND_SEARCH_STEPS {
+        let count = low + (high - low) / 2;
+        if count == low {
+            break;
+        }
+        let fits = budget_fraction(Some(PlannedReleases { count, ..planned.clone() })) <= 1.0;
+        if fits { low = count } else { high = count }
+    }
+    (low > 0).then_some(low)
+}
+
+/// Returns a noise multiplier, rounded up to thousandths, at which all planned releases fit.
+fn find_noise_multiplier(
+    planned: &PlannedReleases,
+    budget_fraction: impl Fn(Option<PlannedReleases>) -> f64,
+) -> Option<f64> {
+    let parameters = planned.parameters.as_ref()?;
+    let budget_fraction = |noise_multiplier: f64| {
+        let with = ReleaseParameters { noise_multiplier, ..parameters.clone() };
+        let release = Release::derive(&with).ok()?;
+        let (curve, noise) = (release.rdp().ok()?, release.continuous().ok()?);
+        let (noise, parameters) = (Some(noise), Some(with));
+        Some(budget_fraction(Some(PlannedReleases { curve, noise, parameters, ..planned.clone() })))
+    };
+    let thousandths = |z: f64| (z * 1000.0).ceil() / 1000.0;
+    let (mut low, mut high) = (parameters.noise_multiplier, parameters.noise_multiplier);
+    loop {
+        // There is no solution once the noise overflows the lanes.
+        let taken = budget_fraction(high)?;
+        if taken <= 1.0 {
+            break;
+        }
+        // The cost falls roughly with the square of the noise, or faster.
+        (low, high) = (high, thousandths(high * taken.clamp(1.2, 100.0).sqrt()));
+        if high > MAX_NOISE_MULTIPLIER {
+            return None;
+        }
+    }
+    for _ in 0..NOISE_SEARCH_STEPS {
+        let middle = thousandths(f64::midpoint(low, high));
+        if budget_fraction(middle).is_some_and(|taken| taken <= 1.0) {
+            high = middle
+        } else {
+            low = middle
+        }
+    }
+    Some(high)
+}
+
+impl std::fmt::Display for BudgetAdvice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let rounds = self.rounds.map(|(rounds, spare)| {
+            let planned =
+                self.planned_noise.map(|z| format!(" at the planned noise_multiplier {z}"));
+            let planned = planned.unwrap_or_default();
+            format!("with {rounds} training rounds and {spare} spare attempts{planned}")
+        });
+        let noise = self
+            .noise_multiplier
+            .map(|z| format!("with a noise_multiplier of {z} for the planned rounds"));
+        match (rounds, noise) {
+            (Some(rounds), Some(noise)) => write!(f, "It would fit {rounds}, or {noise}"),
+            (Some(one), None) | (None, Some(one)) => write!(f, "It would fit {one}"),
+            (None, None) => f.write_str(
+                "No number of rounds and no training noise would make it fit; the limit is permanent",
+            ),
+        }
+    }
+}

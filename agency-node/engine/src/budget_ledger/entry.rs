@@ -1,0 +1,226 @@
+//! The entries of the budget ledger. They contain only public parameters, so a withdrawal leaks nothing.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tributary_job::Operation;
+use tributary_ledger::Head;
+
+use super::grant::{DeltaCost, Grant};
+use super::limits::BudgetLimit;
+
+/// A budget ledger entry. Ledgers are kept for years, so every kind that was ever written must stay readable.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "entry", rename_all = "snake_case", deny_unknown_fields)]
+pub enum BudgetEntry {
+    /// A dataset gets an account of its own.
+    Registered {
+        /// The dataset.
+        dataset: String,
+        /// Its terms.
+        limit: BudgetLimit,
+    },
+    /// An account's limit is lowered. It is never raised.
+    Tightened {
+        /// The dataset.
+        dataset: String,
+        /// The new limit.
+        epsilon: f64,
+    },
+    /// Spending is absorbed from another ledger of this agency: that of a concurrently running copy of the node
+    /// directory, or of an earlier enrolment.
+    Absorbed {
+        /// The dataset.
+        dataset: String,
+        /// Renyi divergence at the account's order.
+        rdp: f64,
+        /// `mu^2` of Gaussian differential privacy. Absent where this account does not count it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gaussian: Option<f64>,
+        /// The delta that the other ledger's jobs consumed apart from their noise.
+        delta: DeltaCost,
+        /// The other ledger's jobs without differential privacy.
+        unprotected: Vec<String>,
+        /// The head of the other ledger.
+        until: Head,
+        /// The part committed by the jobs of each study or project, by its key.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        studies: BTreeMap<String, StudyCost>,
+    },
+    /// A dataset shares another dataset's account, because both may contain the same people.
+    Shared {
+        /// The dataset.
+        dataset: String,
+        /// The dataset that owns the account.
+        with: String,
+    },
+    /// Two accounts are merged, because they turned out to cover the same people.
+    Joined {
+        /// A dataset of the account that is removed.
+        dataset: String,
+        /// A dataset of the remaining account, which takes over the spending of both.
+        with: String,
+        /// The terms of the merged account.
+        limit: BudgetLimit,
+    },
+    /// Budget is reserved for a job.
+    Granted {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+        /// The terms of the reservation.
+        grant: Grant,
+        /// The study that it names, by its hash, hex.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        study: Option<String>,
+        /// The project that it names.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        project: Option<String>,
+    },
+    /// A reservation as version 0.1 wrote it. Later versions write `Granted`.
+    Reserved {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+        /// Renyi divergence at the account's order.
+        rdp: f64,
+        /// Statistics attempts that this pays for.
+        statistics: u32,
+        /// Training attempts that this pays for.
+        training: u32,
+    },
+    /// A job without differential privacy (mode `none`) was accepted. Exact sums may be released, so no epsilon bounds
+    /// the dataset's privacy loss after this entry.
+    Unprotected {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+    },
+    /// An attempt is charged. The entry is durable before the attempt's first byte is sent.
+    Charged {
+        /// The dataset.
+        dataset: String,
+        /// Renyi divergence at the account's order; 0 in mode `none`.
+        rdp: f64,
+        /// The charged attempt.
+        charge: ChargeEntry,
+    },
+    /// A charged attempt was sent completely. If this entry is missing after a crash or disconnection, the charge still
+    /// stands.
+    Sent {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+        /// Secure round.
+        round: u32,
+        /// Attempt.
+        attempt: u16,
+        /// Hash of the masked vector, hex, as it was charged.
+        payload: String,
+    },
+    /// A job has ended permanently, and its unused reservation is freed.
+    Closed {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+    },
+    /// A job that has charged nothing gives its reservation back. It is not over, and may reserve again.
+    Released {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+    },
+    /// Newer entries of this ledger are permanently lost. Their charges are unknown, so every account is treated as
+    /// fully spent.
+    WrittenOff {
+        /// The latest known head of the lost entries.
+        lost: Head,
+    },
+}
+
+/// Identifies a charged attempt.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChargeEntry {
+    /// The job's hash, hex.
+    pub job: String,
+    /// Secure round.
+    pub round: u32,
+    /// Attempt.
+    pub attempt: u16,
+    /// The kind of release. Named `operation` in ledgers of version 0.1.
+    #[serde(alias = "operation")]
+    pub kind: Operation,
+    /// Hash of the round's parameters (mechanism, noise, thresholds), hex. Empty in ledgers of
+    /// version 0.1, whose context covers it.
+    #[serde(default)]
+    pub params: String,
+    /// Context of the attempt, hex.
+    pub ctx: String,
+    /// Hash of the masked vector, hex. Never of the vector itself.
+    pub payload: String,
+    /// In mode `none`, a keyed digest of the vector, used to check that a repeated round sends the same vector. Empty
+    /// in other modes and in jobs of manifest version 1.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub vector: String,
+    /// Whether the attempt is an empty one: its vector is all zeros, so it costs nothing and uses no reserved release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub empty: bool,
+}
+
+impl BudgetEntry {
+    /// Returns the kind under which the entry is stored.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Registered { .. } => "budget-registered",
+            Self::Tightened { .. } => "budget-tightened",
+            Self::Absorbed { .. } => "budget-absorbed",
+            Self::Shared { .. } => "budget-shared",
+            Self::Joined { .. } => "budget-joined",
+            Self::Granted { .. } => "budget-granted",
+            Self::Reserved { .. } => "budget-reserved",
+            Self::Unprotected { .. } => "budget-unprotected",
+            Self::Charged { .. } => CHARGED,
+            Self::Sent { .. } => SENT,
+            Self::Closed { .. } => "budget-closed",
+            Self::Released { .. } => "budget-released",
+            Self::WrittenOff { .. } => "budget-written-off",
+        }
+    }
+
+    /// Serialises the entry as the body of a hash chain entry.
+    pub(super) fn to_body(&self) -> Result<serde_json::Value, serde_json::Error> {
+        serde_json::to_value(self)
+    }
+
+    /// Parses the body of a hash chain entry.
+    ///
+    /// # Errors
+    /// Fails if the body is not a valid budget ledger entry.
+    pub fn from_body(body: &serde_json::Value) -> Result<Self, serde_json::Error> {
+        serde_json::from_value(body.clone())
+    }
+}
+
+/// Entry kind of a charge.
+pub const CHARGED: &str = "budget-charged";
+
+/// Entry kind that marks an attempt as completely sent.
+pub const SENT: &str = "budget-sent";
+
+/// The budget that one study's jobs have committed in another ledger.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StudyCost {
+    /// Renyi divergence at the account's order.
+    pub rdp: f64,
+    /// `mu^2` of Gaussian differential privacy. Absent where this account does not count it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gaussian: Option<f64>,
+}

@@ -1,0 +1,189 @@
+//! Errors of the budget ledger, with messages for the agency's own log.
+//!
+//! These messages are never sent, because the remaining budget is confidential to the agency.
+
+use super::advice::BudgetAdvice;
+use super::unit::ProtectedUnit;
+
+/// An operation that the budget ledger rejects.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum BudgetError {
+    /// The dataset has no budget.
+    #[error("dataset {0} has no budget; register it with `agency-node dataset add`")]
+    UnknownDataset(String),
+    /// The dataset already has a budget.
+    #[error("dataset {0} already has a budget; its unit, delta and limit stay as registered")]
+    AlreadyRegistered(String),
+    /// The limit would be exceeded.
+    #[error("{0}")]
+    Exhausted(Box<BudgetShortfall>),
+    /// The part of delta that is reserved for terms other than noise would be exceeded.
+    #[error(
+        "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is reserved for masking, \
+         sampling and cryptography. A job's share of it grows with the epsilon limit, so a lower limit makes room \
+         again (`agency-node budget tighten`)"
+    )]
+    DeltaExhausted {
+        /// The dataset.
+        dataset: String,
+        /// Its delta.
+        delta: f64,
+        /// Number of closed jobs.
+        jobs: usize,
+    },
+    /// The account in the other ledger has incompatible accounting terms.
+    #[error(
+        "dataset {0} was registered in the other ledger with other terms, so its amounts cannot be added here: \
+         register it with the same --epsilon-limit, --delta and --unit. If it shares a budget there, let it share \
+         that one here, too (`agency-node dataset share-budget`)"
+    )]
+    IncompatibleTerms(String),
+    /// The new limit is not lower, or leaves nothing to spend.
+    #[error(
+        "the limit is {limit}: a new one must be lower, and above {least:.3}, at which nothing is left to spend"
+    )]
+    NotTighter {
+        /// The limit.
+        limit: f64,
+        /// Epsilon of the smallest release.
+        least: f64,
+    },
+    /// The job's privacy unit differs from the account's.
+    #[error(
+        "dataset {dataset}: its budget is kept per {registered}, and this job protects per {job}: costs cannot be \
+         converted between privacy units; it needs a mode that protects a {registered}"
+    )]
+    UnitMismatch {
+        /// The dataset.
+        dataset: String,
+        /// The account's unit.
+        registered: ProtectedUnit,
+        /// The job's unit.
+        job: ProtectedUnit,
+    },
+    /// A charge beyond its reservation, or without one.
+    #[error("job {0}: no reservation covers another attempt")]
+    NotReserved(String),
+    /// A reservation cannot be released once an attempt is charged to it.
+    #[error("job {0} has charged an attempt, so its reservation stands until the job ends")]
+    InUse(String),
+    /// A second charge for one attempt, or for one round of a job without noise.
+    #[error(
+        "job {job}: round {round}, attempt {attempt}: this node has already uploaded in that attempt, or a different \
+         vector in that round"
+    )]
+    AlreadyCharged {
+        /// The job's hash, hex.
+        job: String,
+        /// Secure round.
+        round: u32,
+        /// The attempt that is refused.
+        attempt: u16,
+    },
+    /// An attempt cannot be marked as sent, because it is not charged or is already marked.
+    #[error("job {job}: round {round}, attempt {attempt}: no charged, unsent attempt matches")]
+    NotCharged {
+        /// The job's hash, hex.
+        job: String,
+        /// Secure round.
+        round: u32,
+        /// The attempt.
+        attempt: u16,
+    },
+    /// A second reservation for one job.
+    #[error("job {0} already has a reservation")]
+    AlreadyReserved(String),
+    /// The job has already ended.
+    #[error("job {0} has ended here before; it has to be submitted again as a new job")]
+    Ended(String),
+    /// Two accounts cannot be merged.
+    #[error(transparent)]
+    Merge(#[from] MergeError),
+    /// The cost is invalid.
+    #[error(
+        "a cost must be finite, positive with noise and zero without, and equal to the granted cost"
+    )]
+    BadCost,
+    /// The stored ledger is inconsistent.
+    #[error(
+        "the budget ledger is damaged at entry {at}: {problem}; nothing will be released until it is restored from a \
+         backup"
+    )]
+    Damaged {
+        /// Index of the entry.
+        at: u64,
+        /// Description of the problem.
+        problem: String,
+    },
+}
+
+/// A limit that a job would exceed.
+#[derive(Debug, Clone, PartialEq)]
+pub struct BudgetShortfall {
+    /// The dataset.
+    pub dataset: String,
+    /// Epsilon after the job.
+    pub would_be: f64,
+    /// Epsilon spent and reserved now.
+    pub committed: f64,
+    /// How much of that is only reserved.
+    pub reserved: f64,
+    /// The limit.
+    pub limit: f64,
+    /// The account's delta.
+    pub delta: f64,
+    /// Settings that would fit, or `None` if they were not computed.
+    pub advice: Option<BudgetAdvice>,
+}
+
+impl std::fmt::Display for BudgetShortfall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { dataset, would_be, committed, reserved, limit, delta, advice } = self;
+        let (left, needs) = ((limit - committed).max(0.0), would_be - committed);
+        write!(
+            f,
+            "dataset {dataset}: this job would bring the total to epsilon {would_be:.3}, the limit \
+             is {limit:.3} (delta {delta:e}): {committed:.3} is spent or reserved so far, {left:.3} \
+             is left, and the job needs {needs:.3}"
+        )?;
+        if *reserved > 0.0005 {
+            write!(
+                f,
+                "; {reserved:.3} is only reserved, and what the running job does not use of it is \
+                 free again when that job ends"
+            )?;
+        }
+        match advice {
+            Some(advice) => write!(f, ". {advice}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The reason why two accounts cannot be merged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MergeError {
+    /// The datasets already share an account.
+    #[error("datasets {0} and {1} already share one budget")]
+    AlreadyShared(String, String),
+    /// One of the accounts has an open job.
+    #[error(
+        "job {job} is in progress on the budget of {dataset}: wait until it ends, or end it here (`agency-node job \
+         abandon`)"
+    )]
+    JobOpen {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+    },
+    /// The accounts have different privacy units.
+    #[error(
+        "one budget is kept per {0}, the other per {1}, and costs cannot be converted between these units: the \
+         budgets cannot be merged. Retire one of the datasets (`agency-node dataset retire`)"
+    )]
+    DifferentUnits(ProtectedUnit, ProtectedUnit),
+    /// The entry's terms are weaker than those of one of the accounts.
+    #[error("the joint terms are looser than those of one of the budgets")]
+    LooserTerms,
+}

@@ -1,0 +1,185 @@
+//! Read-only forecasts of a job's effect on an account, and of how many times it would fit.
+//!
+//! Forecasts use the same grants and checks as a reservation, but write no entry.
+
+use time::OffsetDateTime;
+use tributary_dp::account::{Spent, UNPRICED};
+
+use super::account::BudgetAccount;
+use super::grant::{DeltaCost, JobCost};
+use super::{BudgetAdvice, BudgetError, BudgetLedger, YearlySpending, unknown_dataset};
+
+impl BudgetLedger {
+    /// Checks that a reservation would succeed without making it, for a job that still needs approval.
+    ///
+    /// # Errors
+    /// As [`BudgetLedger::reserve`].
+    pub fn check_reservation(
+        &self,
+        dataset: &str,
+        job: &str,
+        cost: &JobCost,
+    ) -> Result<(), BudgetError> {
+        let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
+        let grant = cost.grant(&account.limit).ok_or(BudgetError::BadCost)?;
+        match account.check_grant(dataset, job, &grant) {
+            Ok(_) | Err(BudgetError::AlreadyReserved(_)) => Ok(()),
+            Err(error) => Err(self.with_advice(dataset, cost, error)),
+        }
+    }
+
+    /// Adds settings that would fit to a budget exhaustion error.
+    pub(super) fn with_advice(
+        &self,
+        dataset: &str,
+        cost: &JobCost,
+        error: BudgetError,
+    ) -> BudgetError {
+        match (error, self.account(dataset)) {
+            (BudgetError::Exhausted(mut exhausted), Some(account)) => {
+                exhausted.advice =
+                    Some(BudgetAdvice::find(cost, |other| account.fraction_of_remaining(other)));
+                BudgetError::Exhausted(exhausted)
+            }
+            (error, _) => error,
+        }
+    }
+
+    /// Returns an account's spending in the 365 days up to `now`, including open reservations, with and without one
+    /// more job. Returns `None` if there is no account or the cost is invalid.
+    pub fn yearly_spending(
+        &self,
+        dataset: &str,
+        job: &str,
+        cost: Option<&JobCost>,
+        now: Option<OffsetDateTime>,
+    ) -> Option<YearlySpending> {
+        let account = self.account(dataset)?;
+        let committed = account.committed_since(now);
+        // A job that is open is in the sum already.
+        let more = match cost.filter(|_| !account.open.contains_key(job)) {
+            Some(cost) => cost.grant(&account.limit)?.reserved(),
+            None => Spent::default(),
+        };
+        Some(YearlySpending {
+            committed: account.limit.epsilon_at(&committed),
+            would_be: account.limit.epsilon_at(&committed.plus(more)),
+            min_epsilon: account.limit.terms().min_epsilon(),
+            delta: account.limit.delta,
+        })
+    }
+
+    /// Returns the yearly epsilon including a new job, or `None` if the job is already open or closed.
+    pub fn yearly_epsilon_with_job(
+        &self,
+        dataset: &str,
+        job: &str,
+        cost: &JobCost,
+        now: Option<OffsetDateTime>,
+    ) -> Option<f64> {
+        let account = self.account(dataset)?;
+        let is_new = !account.open.contains_key(job) && !account.closed.contains(job);
+        let year = self.yearly_spending(dataset, job, Some(cost), now).filter(|_| is_new)?;
+        Some(year.would_be)
+    }
+
+    /// Returns the epsilon that an account would have committed with one more job, which is unchanged if the job is
+    /// already open. Returns `None` if there is no account or the cost is invalid.
+    pub fn epsilon_after_job(&self, dataset: &str, job: &str, cost: &JobCost) -> Option<f64> {
+        let account = self.account(dataset)?;
+        match account.open.contains_key(job) {
+            true => Some(account.limit.epsilon_at(&account.committed())),
+            false => account.epsilon_with(cost),
+        }
+    }
+
+    /// Returns the fraction of a dataset's total budget that a job may use, or `None` if there is no account or the
+    /// cost is invalid.
+    pub fn share_of_budget(&self, dataset: &str, cost: &JobCost) -> Option<f64> {
+        Some(self.account(dataset)?.fraction_of_limit(cost)).filter(|share| share.is_finite())
+    }
+
+    /// Returns the Renyi cost of a job's latest charge and the account's spent epsilon. The epsilon is `None` if the
+    /// privacy loss is unbounded.
+    pub fn latest_cost_and_epsilon(&self, dataset: &str, job: &str) -> Option<(f64, Option<f64>)> {
+        let account = self.account(dataset)?;
+        let status = account.status();
+        let rdp = account.newest_charge(job)?;
+        Some((rdp, (!status.unprotected).then_some(status.spent)))
+    }
+}
+
+impl BudgetAccount {
+    /// Whether a job fits now.
+    pub fn fits(&self, cost: &JobCost) -> bool {
+        cost.grant(&self.limit).is_some_and(|grant| self.check_grant("", "", &grant).is_ok())
+    }
+
+    /// Returns the epsilon that would be committed with one more job, or `None` if the cost is invalid.
+    pub fn epsilon_with(&self, cost: &JobCost) -> Option<f64> {
+        let more = cost.grant(&self.limit)?.reserved();
+        Some(self.limit.epsilon_at(&self.committed().plus(more)))
+    }
+
+    /// Returns the fraction of the remaining budget that a job would use. It exceeds 1 if the job does not fit.
+    pub fn fraction_of_remaining(&self, cost: &JobCost) -> f64 {
+        self.budget_fraction(cost, &self.committed())
+    }
+
+    /// Returns the fraction of the total limit that a job uses, under an accounting method that is not exhausted.
+    pub fn fraction_of_limit(&self, cost: &JobCost) -> f64 {
+        self.budget_fraction(cost, &self.baseline_spending())
+    }
+
+    /// Returns zero spending, except that exhausted Gaussian accounting stays exhausted.
+    pub(super) fn baseline_spending(&self) -> Spent {
+        let limit = self.limit.gaussian;
+        let ended = limit.is_some_and(|limit| self.settled.gaussian > limit.mu_squared);
+        Spent { rdp: 0.0, gaussian: if ended { UNPRICED } else { 0.0 } }
+    }
+
+    /// Returns how many consecutive runs of a job fit the remaining budget.
+    pub fn count_affordable_runs(&self, cost: &JobCost) -> u32 {
+        let jobs = if self.fits(cost) {
+            (1.0 / self.fraction_of_remaining(cost)).max(1.0) as u32
+        } else {
+            0
+        };
+        let terms = self.delta_terms();
+        largest_fitting(jobs, |jobs| {
+            let times = |each: f64| each * f64::from(jobs);
+            let (additive, distance) = (times(cost.delta.additive), times(cost.delta.distance));
+            self.limit.delta_share(&terms.plus(&DeltaCost { additive, distance })) <= 1.0
+        })
+    }
+
+    fn budget_fraction(&self, cost: &JobCost, now: &Spent) -> f64 {
+        let grant = cost.grant(&self.limit);
+        grant.map_or(f64::INFINITY, |grant| {
+            self.limit.terms().share_of_remaining(now, &grant.reserved())
+        })
+    }
+}
+
+/// Returns the largest number up to `max` that fits, or 0 if 1 does not fit.
+pub fn largest_fitting(max: u32, fits: impl Fn(u32) -> bool) -> u32 {
+    let (mut low, mut high) = (0, max);
+    while low < high {
+        let middle = low + (high - low).div_ceil(2);
+        if fits(middle) { low = middle } else { high = middle - 1 }
+    }
+    low
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn largest_finds_the_edge() {
+        for edge in [0, 1, 2, 1000, u32::MAX] {
+            assert_eq!(largest_fitting(u32::MAX, |n| n <= edge), edge);
+        }
+        assert_eq!(largest_fitting(7, |_| true), 7);
+    }
+}

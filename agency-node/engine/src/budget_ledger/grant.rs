@@ -1,0 +1,275 @@
+//! A job's maximum privacy cost and the grant that an account makes for it: the kinds of release, their numbers, and
+//! their prices under the account's terms.
+//!
+//! This module uses only the public numbers of a plan. It is independent of accounts and ledger entries.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tributary_dp::account::{Spent, UNPRICED, round_up};
+use tributary_dp::{
+    Adversary, CRYPTO_ADVANTAGE, DpError, JobPrivacy, MASKING_FAILURE, Part, Price, RdpCurve,
+    ReleaseParameters, ReleaseSeries, SampledNoise,
+};
+use tributary_job::Operation;
+use tributary_secagg::MAX_COMPLETE_GRAPH;
+
+use super::limits::BudgetLimit;
+use super::unit::ProtectedUnit;
+
+/// Whether a job's releases were all fixed before the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PlanKind {
+    /// Numbers and noise of all releases are fixed: each kind has one price, and the job's own
+    /// statement may take the best order of its whole curve.
+    Static,
+    /// Later releases depend on earlier results: prices come one by one and are summed at the one
+    /// order that the account committed to beforehand (Feldman and Zrnic 2021); no other order may
+    /// be chosen afterwards, for the statement either.
+    Adaptive,
+}
+
+/// The delta that a job consumes apart from its noise.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeltaCost {
+    /// Failure probabilities: that of masking, and the beta of a probabilistic sensitivity bound.
+    pub additive: f64,
+    /// Statistical distance between the real and ideal distributions: the sampler's total variation distance over all
+    /// releases, plus the cryptographic advantage. It is multiplied by `1 + e^epsilon`.
+    pub distance: f64,
+}
+
+/// Releases of one kind that a job plans.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PlannedReleases {
+    /// Renyi curve of one release. For an adaptive plan, this is the most expensive release.
+    pub curve: RdpCurve,
+    /// The noise and sampling that determine one release's privacy loss. `None` for an adaptive plan.
+    pub noise: Option<SampledNoise>,
+    /// Maximum number of releases, including all repeated attempts.
+    pub count: u32,
+    /// How many of them are spare attempts.
+    pub spare: u32,
+    /// The parameters of the curve, used to suggest a noise multiplier that would fit.
+    pub parameters: Option<ReleaseParameters>,
+    /// The subset of privacy units that the releases use.
+    pub part: Part,
+}
+
+/// The maximum privacy cost of a job.
+#[derive(Debug, Clone, PartialEq)]
+pub struct JobCost {
+    /// The whole cost of an adaptive plan; `None` for a static one, whose cost is the sum of its
+    /// releases.
+    pub adaptive: Option<RdpCurve>,
+    /// The privacy unit that the job protects.
+    pub unit: ProtectedUnit,
+    /// The planned releases, by kind.
+    pub releases: BTreeMap<Operation, PlannedReleases>,
+    /// Deductions from delta.
+    pub delta: DeltaCost,
+    /// The guarantee in the job's privacy statement, at the best Renyi order. Static plans only.
+    pub stated: Option<StatedGuarantee>,
+}
+
+/// An (epsilon, delta) guarantee.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StatedGuarantee {
+    /// Epsilon.
+    pub epsilon: f64,
+    /// Delta.
+    pub delta: f64,
+    /// The Renyi order that gives this epsilon.
+    pub order: u32,
+}
+
+/// The part of a grant for one kind of release.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GrantLine {
+    /// Number of releases.
+    pub releases: u32,
+    /// Cost of one release at the account's Renyi order: exact for a static plan, and an upper bound for an adaptive
+    /// one.
+    pub each: f64,
+    /// Price in Gaussian differential privacy. Absent if the account has no Gaussian accounting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gaussian: Option<Price>,
+    /// The subset of privacy units that the releases use. Of two disjoint subsets, a job pays for the more expensive
+    /// one.
+    #[serde(default, skip_serializing_if = "Part::is_all")]
+    pub part: Part,
+}
+
+/// The releases and prices that an account grants to a job.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Grant {
+    /// How its releases are priced.
+    pub plan: PlanKind,
+    /// The privacy unit that the job protects.
+    pub unit: ProtectedUnit,
+    /// Total Renyi divergence, at the account's order.
+    pub rdp: f64,
+    /// The granted releases, by kind.
+    pub lines: BTreeMap<Operation, GrantLine>,
+    /// Deductions from delta.
+    pub delta: DeltaCost,
+    /// The guarantee of this job alone, for comparison with its privacy statement.
+    pub stated: Option<StatedGuarantee>,
+}
+
+impl DeltaCost {
+    /// The default for a job without further details: masking failure and cryptographic advantage.
+    pub const JOB: Self = Self { additive: MASKING_FAILURE, distance: CRYPTO_ADVANTAGE };
+
+    /// The sum, rounded up.
+    #[must_use]
+    pub fn plus(&self, other: &Self) -> Self {
+        let additive = round_up(self.additive + other.additive);
+        Self { additive, distance: round_up(self.distance + other.distance) }
+    }
+
+    fn is_valid(&self) -> bool {
+        let valid = |v: f64| v.is_finite() && v >= 0.0;
+        valid(self.additive) && valid(self.distance)
+    }
+}
+
+impl JobCost {
+    /// Computes the maximum cost of a job as a static plan. `spare` is the number of its main releases that are spare
+    /// attempts.
+    ///
+    /// # Errors
+    /// Returns errors of the privacy accountant.
+    pub fn from_privacy(
+        privacy: &JobPrivacy,
+        unit: ProtectedUnit,
+        spare: u32,
+    ) -> Result<Self, DpError> {
+        let planned = |release: &tributary_dp::Release, count, spare, part| {
+            let parameters = Some(release.parameters.clone());
+            let (curve, noise) = (release.rdp()?, Some(release.continuous()?));
+            Ok::<_, DpError>(PlannedReleases { curve, noise, count, spare, parameters, part })
+        };
+        let mut releases = BTreeMap::new();
+        for ReleaseSeries { kind, release, count, part } in privacy.releases() {
+            let known = Operation::from_name(kind).ok_or_else(|| DpError::Mismatch {
+                field: "release kind".to_owned(),
+                stated: kind.clone(),
+                derived: "none that the budget ledger supports".to_owned(),
+            })?;
+            // The number of spare attempts is only used for the main releases.
+            let spare = if *kind == privacy.main.kind { spare } else { count.saturating_sub(1) };
+            releases.insert(known, planned(release, *count, spare, *part)?);
+        }
+        let guarantee = privacy.guarantee(Adversary::Colluders)?;
+        let terms = guarantee.delta_terms;
+        // Remove the factor 1 + e^epsilon that the guarantee applied at the job's own epsilon.
+        let distance = (terms.sampler + terms.cryptography) / (1.0 + terms.at_epsilon.exp());
+        // In the complete graph every node has enough neighbours, so masking cannot fail by chance.
+        let complete = privacy.main.release.parameters.cohort <= MAX_COMPLETE_GRAPH;
+        let additive = terms.rounding + if complete { 0.0 } else { terms.masking };
+        let up = |v: f64| v * (1.0 + 1e-9);
+        let e = guarantee.epsilon;
+        let stated = StatedGuarantee { epsilon: e.epsilon, delta: e.delta, order: e.order };
+        Ok(Self {
+            adaptive: None,
+            unit,
+            releases,
+            delta: DeltaCost { additive: up(additive), distance: up(distance) },
+            stated: Some(stated),
+        })
+    }
+
+    /// Returns the job's main kind of release: training, or the answer to a query.
+    pub fn main_operation(&self) -> Option<Operation> {
+        self.releases.keys().copied().find(|kind| kind.is_training() || kind.is_query())
+    }
+
+    /// The grant on an account's terms; `None` if a number is not finite or the order is unknown.
+    pub(super) fn grant(&self, limit: &BudgetLimit) -> Option<Grant> {
+        let (terms, mut lines) = (limit.terms(), BTreeMap::new());
+        for (kind, planned) in &self.releases {
+            let noise = planned.noise.as_ref().filter(|_| self.adaptive.is_none());
+            let (each, gaussian) = terms.price(&planned.curve, noise, planned.count)?;
+            let (releases, part) = (planned.count, planned.part);
+            lines.insert(*kind, GrantLine { releases, each, gaussian, part });
+        }
+        let sum = total_rdp(lines.values().map(|line| (line, line.releases)));
+        let (plan, rdp, stated) = match &self.adaptive {
+            None => (PlanKind::Static, sum, self.stated),
+            Some(total_curve) => {
+                let rdp = total_curve.at(limit.order)?;
+                let all = Spent { rdp, gaussian: UNPRICED };
+                let (epsilon, delta) = (limit.epsilon_at(&all), limit.delta);
+                let stated = StatedGuarantee { epsilon, delta, order: limit.order };
+                (PlanKind::Adaptive, rdp, Some(stated))
+            }
+        };
+        let grant = Grant { plan, unit: self.unit, rdp, lines, delta: self.delta, stated };
+        grant.is_valid().then_some(grant)
+    }
+}
+
+impl Grant {
+    /// Converts a reservation of version 0.1, in which charges carried the prices and sums were compared with a
+    /// tolerance.
+    pub(super) fn from_v1(rdp: f64, lines: BTreeMap<Operation, u32>) -> Self {
+        let rdp = rdp * (1.0 + 1e-9);
+        Self {
+            plan: PlanKind::Adaptive,
+            unit: ProtectedUnit::Record,
+            rdp,
+            lines: lines
+                .into_iter()
+                .map(|(kind, releases)| {
+                    (kind, GrantLine { releases, each: rdp, gaussian: None, part: Part::All })
+                })
+                .collect(),
+            delta: DeltaCost::JOB,
+            stated: None,
+        }
+    }
+
+    /// Returns the amount that the grant reserves.
+    pub(super) fn reserved(&self) -> Spent {
+        Spent { rdp: self.rdp, gaussian: self.gaussian(|_, line| line.releases) }
+    }
+
+    /// Returns the cost in Gaussian differential privacy of the given number of releases of each kind.
+    pub(super) fn gaussian(&self, releases: impl Fn(&Operation, &GrantLine) -> u32) -> f64 {
+        let cost =
+            |(kind, line): (&Operation, &GrantLine)| match (releases(kind, line), &line.gaussian) {
+                (0, _) => (line.part, 0.0),
+                (_, None) => (line.part, UNPRICED),
+                (releases, Some(price)) => (line.part, price.total_for(releases)),
+            };
+        let costs: Vec<_> = self.lines.iter().map(cost).collect();
+        Part::max_total_cost(&costs, |sum, cost| round_up(sum + cost))
+    }
+
+    /// Returns whether all numbers are valid and, for a static plan, the total covers all releases.
+    pub(super) fn is_valid(&self) -> bool {
+        let valid = |v: f64| v.is_finite() && v > 0.0;
+        let lines = self.lines.values();
+        let holds = self.plan == PlanKind::Adaptive
+            || self.rdp >= total_rdp(lines.clone().map(|line| (line, line.releases)));
+        let priced = |line: &GrantLine| line.gaussian.is_none_or(|price| price.is_valid());
+        valid(self.rdp)
+            && self.delta.is_valid()
+            && holds
+            && lines.clone().all(|line| valid(line.each) && priced(line))
+    }
+}
+
+/// Returns the Renyi divergence of the given number of releases of each line, rounded up. It is monotonic in each
+/// count.
+pub(super) fn total_rdp<'a>(lines: impl Iterator<Item = (&'a GrantLine, u32)>) -> f64 {
+    let costs: Vec<_> =
+        lines.map(|(line, count)| (line.part, round_up(line.each * f64::from(count)))).collect();
+    Part::max_total_cost(&costs, |sum, cost| round_up(sum + cost))
+}

@@ -1,0 +1,145 @@
+//! The spending history of accounts, by day and by job. It is only displayed; no decision depends on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use time::format_description::well_known::Rfc3339;
+use time::{Date, OffsetDateTime};
+use tributary_dp::account::{Spent, round_up};
+use tributary_ledger::Entry;
+
+use super::account::BudgetAccount;
+use super::{BudgetError, BudgetLedger};
+
+/// An account's balance at the end of a day.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct DailyBalance {
+    /// The day, in UTC.
+    pub date: Date,
+    /// Epsilon of the charges.
+    pub spent: f64,
+    /// Epsilon of the charges and reservations.
+    pub committed: f64,
+}
+
+/// One job's spending from an account.
+#[derive(Debug, Clone, PartialEq)]
+pub struct JobSpending {
+    /// The job's hash in hex, or a short label for spending absorbed from another ledger.
+    pub job: String,
+    /// Time of the job's latest charge.
+    pub last_charged: Option<OffsetDateTime>,
+    /// Whether the job is still open and may incur more charges.
+    pub is_open: bool,
+    /// The job's epsilon if it had been the only job. These values are not additive.
+    pub epsilon: f64,
+    /// The fraction of the limit that the job has charged. These values are approximately additive.
+    pub share: f64,
+}
+
+impl BudgetLedger {
+    /// Returns each account's balance for the days on which it changed, keyed by account name.
+    ///
+    /// # Errors
+    /// As [`BudgetLedger::replay`].
+    pub fn daily_balances(
+        entries: &[Entry],
+    ) -> Result<BTreeMap<String, Vec<DailyBalance>>, BudgetError> {
+        let (mut ledger, mut amounts) = (Self::empty(), BTreeMap::new());
+        let mut days: BTreeMap<String, Vec<DailyBalance>> = BTreeMap::new();
+        let date = |entry: &Entry| Some(OffsetDateTime::parse(&entry.at, &Rfc3339).ok()?.date());
+        for day_entries in entries.chunk_by(|one, next| date(one) == date(next)) {
+            ledger.apply_entries(day_entries)?;
+            let Some(date) = day_entries.last().and_then(date) else { continue };
+            for (name, account) in &ledger.accounts {
+                let now = (account.charged(), account.committed());
+                if amounts.insert(name.clone(), now) == Some(now) {
+                    continue;
+                }
+                let (status, known) = (account.status(), days.entry(name.clone()).or_default());
+                // A clock may have been set back.
+                let date = known.last().map_or(date, |last| date.max(last.date));
+                known.push(DailyBalance { date, spent: status.spent, committed: status.committed });
+            }
+        }
+        days.retain(|name, _| ledger.accounts.contains_key(name));
+        Ok(days)
+    }
+}
+
+impl BudgetAccount {
+    /// Returns each job's spending from this account, most recently charged first.
+    pub fn spending_by_job(&self) -> Vec<JobSpending> {
+        let charged = self.history.iter().map(|charge| charge.job.as_str());
+        let jobs: BTreeSet<&str> = charged.chain(self.open.keys().map(String::as_str)).collect();
+        let mut parts: Vec<JobSpending> =
+            jobs.into_iter().map(|job| self.job_spending(job)).collect();
+        parts.sort_by_key(|part| std::cmp::Reverse(part.last_charged));
+        parts
+    }
+
+    fn job_spending(&self, job: &str) -> JobSpending {
+        let charges = || self.history.iter().filter(|charge| charge.job == job);
+        let spent = self.open.get(job).map_or_else(
+            || Spent {
+                rdp: charges().fold(0.0, |sum, charge| round_up(sum + charge.rdp)),
+                gaussian: self.gaussian_by_job.get(job).copied().unwrap_or_default(),
+            },
+            |open| open.charged(),
+        );
+        JobSpending {
+            job: job.to_owned(),
+            last_charged: charges().filter_map(|charge| charge.at).max(),
+            is_open: self.open.contains_key(job),
+            epsilon: self.limit.epsilon_at(&spent),
+            share: self
+                .limit
+                .terms()
+                .share_of_remaining(&self.baseline_spending(), &spent)
+                .clamp(0.0, 1.0),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::Operation;
+    use tributary_secagg::Identity;
+
+    use super::*;
+    use crate::budget_ledger::BudgetLimit;
+    use crate::fixtures::{charge, cost};
+
+    #[test]
+    fn days_and_jobs_add_up_to_what_an_account_has_spent() {
+        let identity = Identity::generate().unwrap();
+        let at = |day: u32| format!("2026-01-{day:02}T12:00:00Z");
+        let mut ledger = BudgetLedger::replay(&[]).unwrap();
+        let limit = BudgetLimit::new(8.0, 1e-6).unwrap();
+        let mut entries = vec![ledger.register("d", limit, &at(1), &identity).unwrap()];
+        let curve = tributary_dp::subsampled_gaussian(1.0, 20.0).unwrap();
+        let cost = cost(&[(Operation::Training, 20.0, 4)]);
+        for (job, day) in [("a", 3), ("b", 7)] {
+            entries.extend(ledger.reserve("d", job, &cost, &at(day), &identity).unwrap());
+            let paid = ledger.charge("d", charge(job, 0), Some(&curve), &at(day), &identity);
+            entries.push(paid.unwrap());
+        }
+        entries.extend(ledger.close("a", &at(9), &identity).unwrap());
+
+        let days = BudgetLedger::daily_balances(&entries).unwrap().remove("d").unwrap();
+        let dates: Vec<u8> = days.iter().map(|day| day.date.day()).collect();
+        assert_eq!(dates, [1, 3, 7, 9]);
+        assert!(days.iter().is_sorted_by(|one, next| one.spent <= next.spent), "{days:?}");
+        let (status, last) = (ledger.status("d").unwrap(), days[3]);
+        assert_eq!((last.spent, last.committed), (status.spent, status.committed));
+        assert!(
+            last.committed < days[2].committed,
+            "the end of a job gives back what it did not use"
+        );
+
+        let parts = ledger.accounts()["d"].spending_by_job();
+        let jobs: Vec<_> = parts.iter().map(|part| (part.job.as_str(), part.is_open)).collect();
+        assert_eq!(jobs, [("b", true), ("a", false)]);
+        assert!((parts[0].share - parts[1].share).abs() < 1e-6, "{parts:?}");
+        assert!(0.0 < parts[0].epsilon && parts[0].epsilon < status.spent, "{parts:?}");
+    }
+}

@@ -1,0 +1,153 @@
+//! The stored terms of a budget account, and the status that is shown to users.
+//!
+//! [`AccountTerms`] interprets the numbers and decides how much fits.
+
+use serde::{Deserialize, Serialize};
+use tributary_dp::GaussianLimit;
+use tributary_dp::account::{AccountTerms, MIN_RESERVED_SHARE, Spent};
+
+use super::grant::{DeltaCost, JobCost};
+use super::unit::ProtectedUnit;
+
+/// Terms of a dataset's account, fixed at registration.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BudgetLimit {
+    /// Maximum total epsilon of all jobs.
+    pub epsilon: f64,
+    /// Delta of that epsilon.
+    pub delta: f64,
+    /// Renyi order of the account.
+    pub order: u32,
+    /// The limit as Renyi divergence at that order.
+    pub rdp: f64,
+    /// The limit in Gaussian differential privacy. Absent in accounts that predate Gaussian accounting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gaussian: Option<GaussianLimit>,
+    /// The privacy unit.
+    #[serde(default)]
+    pub unit: ProtectedUnit,
+    /// Fraction of delta that is withheld from the conversion to epsilon. It covers the delta terms that do not come
+    /// from noise: the sampler's statistical distance, the failure of masking or of a probabilistic bound, and the
+    /// cryptographic advantage.
+    #[serde(default = "smallest_kept")]
+    pub kept: f64,
+}
+
+fn smallest_kept() -> f64 {
+    MIN_RESERVED_SHARE
+}
+
+/// The spent and remaining budget of an account.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub struct BudgetStatus {
+    /// Epsilon of the charges.
+    pub spent: f64,
+    /// Epsilon of the charges and reservations.
+    pub committed: f64,
+    /// The limit minus the committed epsilon, or 0 if nothing more fits.
+    pub left: f64,
+    /// The limit.
+    pub limit: f64,
+    /// Delta.
+    pub delta: f64,
+    /// Renyi order of the account.
+    pub order: u32,
+    /// The privacy unit.
+    pub unit: ProtectedUnit,
+    /// Share of the limit that is charged or reserved, 0 to 1.
+    pub share: f64,
+    /// Fraction of the withheld delta that jobs have consumed, from 0 to 1.
+    pub delta_share: f64,
+    /// Whether exact sums were released (mode `none`), so that these numbers are not a bound.
+    pub unprotected: bool,
+    /// Whether the budget is treated as fully spent because ledger entries were lost.
+    pub written_off: bool,
+}
+
+impl BudgetLimit {
+    /// Creates record-level terms for an epsilon and delta. Returns `None` if [`AccountTerms::new`] does.
+    pub fn new(epsilon: f64, delta: f64) -> Option<Self> {
+        Some(Self::from_terms(AccountTerms::new(epsilon, delta)?, ProtectedUnit::Record))
+    }
+
+    /// Combines accounting terms with a privacy unit.
+    pub(super) fn from_terms(terms: AccountTerms, unit: ProtectedUnit) -> Self {
+        let AccountTerms { epsilon, delta, order, rdp, gaussian, reserved_delta_share: kept } =
+            terms;
+        Self { epsilon, delta, order, rdp, gaussian, unit, kept }
+    }
+
+    /// Returns the accounting terms.
+    pub fn terms(&self) -> AccountTerms {
+        let Self { epsilon, delta, order, rdp, gaussian, unit: _, kept } = *self;
+        AccountTerms { epsilon, delta, order, rdp, gaussian, reserved_delta_share: kept }
+    }
+
+    /// Returns these terms with a lower limit, or `None` if [`AccountTerms::tightened`] does.
+    #[must_use]
+    pub fn tightened(&self, epsilon: f64) -> Option<Self> {
+        Some(Self::from_terms(self.terms().tightened(epsilon)?, self.unit))
+    }
+
+    /// The same terms for another unit.
+    #[must_use]
+    pub fn for_unit(self, unit: ProtectedUnit) -> Self {
+        Self { unit, ..self }
+    }
+
+    /// Returns whether a job fits an unused account with these terms.
+    pub fn fits_job(&self, cost: &JobCost) -> bool {
+        let grant = cost.grant(self);
+        let room = |more: Spent| self.terms().method_with_room(&Spent::default(), &more);
+        grant.is_some_and(|grant| room(grant.reserved()).is_some())
+    }
+
+    /// Converts spending to epsilon.
+    pub fn epsilon_at(&self, spent: &Spent) -> f64 {
+        self.terms().epsilon_at(spent)
+    }
+
+    /// Returns the fraction of the withheld delta that `terms` consume. They do not fit if it exceeds 1.
+    pub fn delta_share(&self, terms: &DeltaCost) -> f64 {
+        self.terms().delta_share(terms.additive, terms.distance)
+    }
+
+    /// Computes the status from the charges, and from the charges plus reservations (`all`).
+    pub fn status(&self, charged: &Spent, all: &Spent, terms: &DeltaCost) -> BudgetStatus {
+        let committed = self.epsilon_at(all);
+        let share = self.terms().share_of_remaining(&Spent::default(), all).clamp(0.0, 1.0);
+        BudgetStatus {
+            spent: self.epsilon_at(charged),
+            committed,
+            left: if share < 1.0 { (self.epsilon - committed).max(0.0) } else { 0.0 },
+            limit: self.epsilon,
+            delta: self.delta,
+            order: self.order,
+            unit: self.unit,
+            share,
+            delta_share: self.delta_share(terms).clamp(0.0, 1.0),
+            unprotected: false,
+            written_off: false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The ledger stores the terms, because later software might derive different ones from the same epsilon.
+    #[test]
+    fn terms_are_written_down_as_they_are_counted_by() {
+        let limit = BudgetLimit::new(4.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
+        assert_eq!(BudgetLimit::from_terms(limit.terms(), limit.unit), limit);
+        let text = serde_json::to_string(&limit).unwrap();
+        assert_eq!(serde_json::from_str::<BudgetLimit>(&text).unwrap(), limit);
+        let first = r#"{"epsilon": 8.0, "delta": 1e-6, "order": 6, "rdp": 5.5}"#;
+        let first: BudgetLimit = serde_json::from_str(first).unwrap();
+        assert_eq!((first.gaussian, first.kept), (None, MIN_RESERVED_SHARE));
+        assert_eq!(first.unit, ProtectedUnit::Record);
+        assert!(limit.tightened(2.0).is_some_and(|lower| lower.unit == limit.unit));
+    }
+}

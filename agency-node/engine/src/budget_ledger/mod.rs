@@ -1,0 +1,458 @@
+//! The privacy budget ledger, which tracks the privacy loss of this agency's records and decides whether more may be
+//! spent.
+//!
+//! One ledger covers all jobs and restarts. Each account's privacy unit, delta and accounting method are fixed at
+//! registration, which makes the limit a valid privacy filter for adaptively chosen jobs. Spending is accounted both by
+//! each job's privacy loss distribution ([`tributary_dp::GaussianLimit`]) and by Renyi divergence at one order (Feldman
+//! and Zrnic 2021); see [`tributary_dp::account`]. Datasets about the same people share an account. The steps are
+//! always reserve, charge, persist, send, and mark as sent. Only the unused part of a reservation is ever refunded.
+//! Every kind of release is charged.
+//!
+//! Several jobs may be open, and their releases may interleave. Each job reserves its maximum cost, and both accounting
+//! methods act as filters on each release, whichever job it belongs to.
+//!
+//! This module must not use files or databases. It produces the entries of a hash chain and is rebuilt from them.
+
+mod absorbing;
+mod account;
+mod advice;
+pub mod entry;
+mod error;
+mod forecast;
+mod grant;
+mod history;
+mod limits;
+mod merging;
+mod release;
+mod reservation;
+mod study;
+mod unit;
+mod year;
+
+use std::collections::BTreeMap;
+
+use tributary_dp::RdpCurve;
+use tributary_dp::account::{Spent, UNPRICED};
+use tributary_job::Operation;
+use tributary_ledger::{Chain, Entry, Head};
+use tributary_secagg::Identity;
+
+pub use account::BudgetAccount;
+pub use advice::BudgetAdvice;
+pub use entry::{BudgetEntry, ChargeEntry, StudyCost};
+pub use error::{BudgetError, BudgetShortfall, MergeError};
+pub use forecast::largest_fitting;
+pub use grant::{DeltaCost, Grant, GrantLine, JobCost, PlanKind, PlannedReleases, StatedGuarantee};
+pub use history::{DailyBalance, JobSpending};
+pub use limits::{BudgetLimit, BudgetStatus};
+pub use reservation::{ChargedAttempt, Reservation};
+pub use study::project_key;
+pub use tributary_dp::account::MIN_DELTA;
+pub use unit::ProtectedUnit;
+pub use year::{DAYS_PER_YEAR, YearlySpending};
+
+/// The privacy budget ledger of one node.
+#[derive(Debug)]
+pub struct BudgetLedger {
+    chain: Chain,
+    accounts: BTreeMap<String, BudgetAccount>,
+    /// Maps each dataset that shares another dataset's account to the name of that account.
+    shared: BTreeMap<String, String>,
+    /// The heads of other ledgers at the time that their spending was absorbed into this one.
+    absorbed: Vec<Head>,
+}
+
+impl BudgetLedger {
+    /// Rebuilds the ledger from its entries, verifying the hash chain and that no limit was ever exceeded.
+    ///
+    /// # Errors
+    /// [`BudgetError::Damaged`] at the first invalid entry.
+    pub fn replay(entries: &[Entry]) -> Result<Self, BudgetError> {
+        let mut ledger = Self::empty();
+        ledger.apply_entries(entries)?;
+        Ok(ledger)
+    }
+
+    fn empty() -> Self {
+        Self {
+            chain: Chain::new(),
+            accounts: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            absorbed: Vec::new(),
+        }
+    }
+
+    /// Applies the entries that another process has appended. `entries` is the complete ledger.
+    ///
+    /// # Errors
+    /// [`BudgetError::Damaged`] if the entries do not extend this ledger's head. The ledger must not be used
+    /// afterwards.
+    pub fn catch_up(&mut self, entries: &[Entry]) -> Result<(), BudgetError> {
+        let head = self.head();
+        let known = usize::try_from(head.length).ok().and_then(|at| entries.split_at_checked(at));
+        match known.filter(|(known, _)| known.last().is_none_or(|last| last.hash == head.hash)) {
+            Some((_, new)) => self.apply_entries(new),
+            None => {
+                let problem = "is not where the running node has left it".to_owned();
+                Err(BudgetError::Damaged { at: head.length, problem })
+            }
+        }
+    }
+
+    /// Applies further entries, with the checks of [`BudgetLedger::replay`].
+    fn apply_entries(&mut self, entries: &[Entry]) -> Result<(), BudgetError> {
+        let mut head = self.chain.head().clone();
+        for entry in entries {
+            let at = head.length;
+            let damaged = |problem: String| BudgetError::Damaged { at, problem };
+            if entry.sequence != head.length || entry.previous != head.hash {
+                return Err(damaged("does not follow the entry before it".into()));
+            }
+            let hash = entry.expected_hash().map_err(|e| damaged(e.to_string()))?;
+            if hash != entry.hash {
+                return Err(damaged("content does not match its hash".into()));
+            }
+            let ledger_entry =
+                BudgetEntry::from_body(&entry.body).map_err(|error| damaged(error.to_string()))?;
+            if entry.kind != ledger_entry.kind() {
+                return Err(damaged("kind and content differ".into()));
+            }
+            self.apply(&ledger_entry, &entry.at).map_err(|e| damaged(e.to_string()))?;
+            head = Head { length: at + 1, hash };
+        }
+        self.chain = Chain::resume(head);
+        Ok(())
+    }
+
+    /// Returns the head of the ledger.
+    pub fn head(&self) -> &Head {
+        self.chain.head()
+    }
+
+    /// Returns the accounts, keyed by the dataset for which each was opened.
+    pub fn accounts(&self) -> &BTreeMap<String, BudgetAccount> {
+        &self.accounts
+    }
+
+    /// Returns the datasets that share another dataset's account, with the name of that account.
+    pub fn shared(&self) -> &BTreeMap<String, String> {
+        &self.shared
+    }
+
+    /// Returns the name of the account to which a dataset is charged.
+    pub fn account_name<'a>(&'a self, dataset: &'a str) -> Option<&'a str> {
+        match self.shared.get(dataset) {
+            Some(account) => Some(account),
+            None => self.accounts.contains_key(dataset).then_some(dataset),
+        }
+    }
+
+    /// Returns the account to which a dataset is charged.
+    pub fn account(&self, dataset: &str) -> Option<&BudgetAccount> {
+        self.accounts.get(self.account_name(dataset)?)
+    }
+
+    /// Returns the spent and remaining epsilon of a dataset's account.
+    pub fn status(&self, dataset: &str) -> Option<BudgetStatus> {
+        Some(self.account(dataset)?.status())
+    }
+
+    /// Returns whether a job has ended at this node. A closed job is never reopened.
+    pub fn is_closed(&self, job: &str) -> bool {
+        self.accounts.values().any(|d| d.closed.contains(job))
+    }
+
+    /// Returns whether any attempt of a job's round has been charged.
+    pub fn is_round_charged(&self, job: &str, round: u32) -> bool {
+        self.accounts.values().filter_map(|d| d.open.get(job)).any(|r| r.is_round_charged(round))
+    }
+
+    /// Returns whether this ledger records any release.
+    pub fn has_released(&self) -> bool {
+        let released = |account: &BudgetAccount| {
+            account.has_spent() || account.written_off || !account.unprotected.is_empty()
+        };
+        self.accounts.values().any(released)
+    }
+
+    /// Opens an account. The entry must be durable before the dataset is used.
+    ///
+    /// # Errors
+    /// Fails if the dataset already has an account.
+    pub fn register(
+        &mut self,
+        dataset: &str,
+        limit: BudgetLimit,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        self.write(BudgetEntry::Registered { dataset: dataset.to_owned(), limit }, at, identity)
+    }
+
+    /// Permanently lowers an account's limit. A lower limit is a stronger guarantee for everything that the account has
+    /// ever released, and it reduces the weight of the jobs' delta terms that do not come from the noise.
+    ///
+    /// # Errors
+    /// If the dataset has no budget of its own, or the limit is not lower or leaves nothing to spend.
+    pub fn tighten(
+        &mut self,
+        dataset: &str,
+        epsilon: f64,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        let dataset = dataset.to_owned();
+        self.write(BudgetEntry::Tightened { dataset, epsilon }, at, identity)
+    }
+
+    /// Lets a dataset share another dataset's account, under that account's terms. This is for copies, and for any
+    /// datasets that may contain the same people.
+    ///
+    /// # Errors
+    /// If the dataset has a budget already, or the other has none.
+    pub fn share(
+        &mut self,
+        dataset: &str,
+        with: &str,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        let (dataset, with) = (dataset.to_owned(), with.to_owned());
+        self.write(BudgetEntry::Shared { dataset, with }, at, identity)
+    }
+
+    /// Reserves a job's maximum cost. Returns `None` if the job already has an open reservation, which stays in force.
+    /// Every kind of noisy release needs a reservation before it can be charged.
+    ///
+    /// # Errors
+    /// [`BudgetError::Exhausted`] with the remaining budget and settings that would fit; [`BudgetError::UnitMismatch`]
+    /// if the job's privacy unit is weaker than the account's; [`BudgetError::Ended`] if the job has ended.
+    pub fn reserve(
+        &mut self,
+        dataset: &str,
+        job: &str,
+        cost: &JobCost,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Option<Entry>, BudgetError> {
+        self.reserve_for(dataset, (job, None, None), cost, at, identity)
+    }
+
+    /// Records that a job without differential privacy was accepted. Returns `None` if that is already recorded.
+    ///
+    /// # Errors
+    /// If the dataset is unknown or the job is over.
+    pub fn accept_unprotected(
+        &mut self,
+        dataset: &str,
+        job: &str,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Option<Entry>, BudgetError> {
+        let (dataset, job) = (dataset.to_owned(), job.to_owned());
+        self.open_job(BudgetEntry::Unprotected { dataset, job }, at, identity)
+    }
+
+    /// Charges one attempt. The entry must be durable before the first byte is sent. A static plan pays the price in
+    /// its grant, and an adaptive plan pays according to `curve`, which is `None` for a release without noise.
+    ///
+    /// # Errors
+    /// If the job's reservation does not cover it, or the attempt (in mode `none`: the round) is
+    /// charged already.
+    pub fn charge(
+        &mut self,
+        dataset: &str,
+        charge: ChargeEntry,
+        curve: Option<&RdpCurve>,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
+        let own = match curve {
+            Some(curve) => Some(curve.at(account.limit.order).ok_or(BudgetError::BadCost)?),
+            None => None,
+        };
+        let open = account.open.get(&charge.job);
+        let open = open.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?;
+        let rdp = if charge.empty { 0.0 } else { open.price(&charge.job, charge.kind, own)? };
+        account.check_charge(dataset, &charge, rdp)?;
+        let dataset = dataset.to_owned();
+        self.write(BudgetEntry::Charged { dataset, rdp, charge }, at, identity)
+    }
+
+    /// Records that a charged attempt was sent completely. Returns `None` if that is already recorded or the job has
+    /// ended.
+    ///
+    /// # Errors
+    /// If the entry cannot be written.
+    pub fn mark_sent(
+        &mut self,
+        job: &str,
+        (round, attempt): (u32, u16),
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Option<Entry>, BudgetError> {
+        let open = self.accounts.iter().find_map(|(name, d)| Some((name, d.open.get(job)?)));
+        let found = open.and_then(|(name, r)| Some((name, r.attempts.get(&(round, attempt))?)));
+        let Some((dataset, paid)) = found.filter(|(_, paid)| !paid.sent) else { return Ok(None) };
+        let (dataset, payload, job) = (dataset.clone(), paid.payload.clone(), job.to_owned());
+        let sent = BudgetEntry::Sent { dataset, job, round, attempt, payload };
+        self.write(sent, at, identity).map(Some)
+    }
+
+    /// Permanently closes a job and frees the unused part of its reservation. Returns `None` if the job is not open.
+    ///
+    /// # Errors
+    /// If the entry cannot be written.
+    pub fn close(
+        &mut self,
+        job: &str,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Option<Entry>, BudgetError> {
+        let open = self.accounts.iter().find(|(_, d)| d.open.contains_key(job));
+        let Some((dataset, _)) = open else { return Ok(None) };
+        let (dataset, job) = (dataset.clone(), job.to_owned());
+        self.write(BudgetEntry::Closed { dataset, job }, at, identity).map(Some)
+    }
+
+    /// Writes off permanently lost entries by treating every account as fully spent.
+    ///
+    /// # Errors
+    /// If the entry cannot be written.
+    pub fn write_off(
+        &mut self,
+        lost: &Head,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        self.write(BudgetEntry::WrittenOff { lost: lost.clone() }, at, identity)
+    }
+
+    fn open_job(
+        &mut self,
+        ledger_entry: BudgetEntry,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Option<Entry>, BudgetError> {
+        match self.write(ledger_entry, at, identity) {
+            Err(BudgetError::AlreadyReserved(_)) => Ok(None),
+            written => written.map(Some),
+        }
+    }
+
+    /// Applies an entry before appending it to the chain, so that a rejected entry leaves no trace.
+    fn write(
+        &mut self,
+        ledger_entry: BudgetEntry,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        self.apply(&ledger_entry, at)?;
+        let damaged =
+            |problem: String| BudgetError::Damaged { at: self.chain.head().length, problem };
+        let body = ledger_entry.to_body().map_err(|error| damaged(error.to_string()))?;
+        let head = self.chain.head().length;
+        self.chain
+            .append(at, ledger_entry.kind(), body, |bytes| identity.sign(bytes))
+            .map_err(|e| BudgetError::Damaged { at: head, problem: e.to_string() })
+    }
+
+    fn apply(&mut self, ledger_entry: &BudgetEntry, at: &str) -> Result<(), BudgetError> {
+        let cost = |rdp: f64| {
+            if rdp.is_finite() && rdp >= 0.0 { Ok(rdp) } else { Err(BudgetError::BadCost) }
+        };
+        match ledger_entry {
+            BudgetEntry::Registered { dataset, limit } => {
+                self.check_unregistered(dataset)?;
+                self.accounts.insert(dataset.clone(), BudgetAccount::new(*limit));
+            }
+            BudgetEntry::Tightened { dataset, epsilon } => {
+                self.account_mut(dataset)?.tighten(*epsilon)?;
+            }
+            BudgetEntry::Absorbed {
+                dataset,
+                rdp,
+                gaussian,
+                delta,
+                unprotected,
+                until,
+                studies,
+            } => {
+                let spent = |rdp: f64, gaussian: Option<f64>| {
+                    let unpriced = if rdp > 0.0 { UNPRICED } else { 0.0 };
+                    let gaussian = cost(gaussian.unwrap_or(unpriced))?;
+                    Ok::<_, BudgetError>(Spent { rdp: cost(rdp)?, gaussian })
+                };
+                let all = spent(*rdp, *gaussian)?;
+                let of_study = |(study, cost): (&String, &StudyCost)| {
+                    Ok::<_, BudgetError>((study.clone(), spent(cost.rdp, cost.gaussian)?))
+                };
+                let studies =
+                    studies.iter().map(of_study).collect::<Result<Vec<_>, BudgetError>>()?;
+                let account = self.account_mut(dataset)?;
+                account.absorb(all, delta, unprotected, at);
+                for (study, spent) in studies {
+                    account.settle_study(&study, spent);
+                }
+                self.absorbed.push(until.clone());
+            }
+            BudgetEntry::Shared { dataset, with } => {
+                self.check_unregistered(dataset)?;
+                let account =
+                    self.account_name(with).ok_or_else(|| unknown_dataset(with))?.to_owned();
+                self.shared.insert(dataset.clone(), account);
+            }
+            BudgetEntry::Joined { dataset, with, limit } => {
+                self.apply_merge(dataset, with, limit)?
+            }
+            BudgetEntry::Granted { dataset, job, grant, study, project } => {
+                let under = study.iter().cloned().chain(project.as_deref().map(project_key));
+                self.account_mut(dataset)?.grant(dataset, (job, under.collect()), grant)?;
+            }
+            BudgetEntry::Reserved { dataset, job, rdp, statistics, training } => {
+                let lines = [("statistics", *statistics), ("training", *training)].into_iter();
+                let lines =
+                    lines.filter_map(|(kind, count)| Some((Operation::from_name(kind)?, count)));
+                let lines = lines.collect();
+                self.account_mut(dataset)?.reserve_v1(dataset, job, cost(*rdp)?, lines)?;
+            }
+            BudgetEntry::Unprotected { dataset, job } => {
+                self.account_mut(dataset)?.open_unprotected(job)?;
+            }
+            BudgetEntry::Charged { dataset, rdp, charge } => {
+                self.account_mut(dataset)?.charge(charge, cost(*rdp)?, at)?;
+            }
+            BudgetEntry::Sent { dataset, job, round, attempt, payload } => {
+                self.account_mut(dataset)?.mark_sent(job, (*round, *attempt), payload)?;
+            }
+            BudgetEntry::Closed { dataset, job } => self.account_mut(dataset)?.close(job)?,
+            BudgetEntry::Released { dataset, job } => {
+                self.account_mut(dataset)?.release_reservation(job)?
+            }
+            BudgetEntry::WrittenOff { .. } => {
+                self.accounts.values_mut().for_each(BudgetAccount::write_off);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_unregistered(&self, dataset: &str) -> Result<(), BudgetError> {
+        match self.account_name(dataset) {
+            Some(_) => Err(BudgetError::AlreadyRegistered(dataset.to_owned())),
+            None => Ok(()),
+        }
+    }
+
+    fn account_mut(&mut self, dataset: &str) -> Result<&mut BudgetAccount, BudgetError> {
+        let name = self.account_name(dataset).ok_or_else(|| unknown_dataset(dataset))?.to_owned();
+        self.accounts.get_mut(&name).ok_or_else(|| unknown_dataset(dataset))
+    }
+}
+
+fn unknown_dataset(dataset: &str) -> BudgetError {
+    BudgetError::UnknownDataset(dataset.to_owned())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,72 @@
+//! Releases an unused reservation, so that another job can use the budget first.
+//!
+//! This is equivalent to closing a job without charges, except that the job may reserve again. The later reservation
+//! passes the same checks as any other, so the account's limit holds in any order.
+
+use tributary_ledger::Entry;
+use tributary_secagg::Identity;
+
+use super::account::BudgetAccount;
+use super::reservation::Reservation;
+use super::{BudgetEntry, BudgetError, BudgetLedger};
+
+/// Reservations that are temporarily removed while an offer is checked, each with its account and job.
+#[must_use = "the reservations are lost unless they are put back"]
+pub(crate) struct SuspendedReservations(Vec<(String, String, Reservation)>);
+
+impl BudgetLedger {
+    /// Whether a job has a reservation and has charged no attempt to it, not even an empty one.
+    pub fn is_unused(&self, job: &str) -> bool {
+        let mut open = self.accounts.values().filter_map(|account| account.open.get(job));
+        open.next().is_some_and(|reservation| reservation.attempts.is_empty())
+    }
+
+    /// Gives a job's reservation back without ending the job. The entry must be durable before another job uses the
+    /// budget.
+    ///
+    /// # Errors
+    /// [`BudgetError::InUse`] if the job has charged an attempt, and [`BudgetError::NotReserved`] if it has no
+    /// reservation.
+    pub fn release_reservation(
+        &mut self,
+        job: &str,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        let open = self.accounts.iter().find(|(_, account)| account.open.contains_key(job));
+        let (dataset, _) = open.ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
+        let (dataset, job) = (dataset.clone(), job.to_owned());
+        self.write(BudgetEntry::Released { dataset, job }, at, identity)
+    }
+
+    /// Leaves these jobs' reservations out until [`BudgetLedger::restore_reservations`]. Nothing may be written in
+    /// between.
+    pub(crate) fn suspend_reservations(&mut self, jobs: &[String]) -> SuspendedReservations {
+        let mut aside = Vec::new();
+        for (name, account) in &mut self.accounts {
+            let removed = jobs.iter().filter_map(|job| account.open.remove_entry(job));
+            aside.extend(removed.map(|(job, reservation)| (name.clone(), job, reservation)));
+        }
+        SuspendedReservations(aside)
+    }
+
+    /// Undoes [`BudgetLedger::suspend_reservations`].
+    pub(crate) fn restore_reservations(&mut self, aside: SuspendedReservations) {
+        for (name, job, reservation) in aside.0 {
+            if let Some(account) = self.accounts.get_mut(&name) {
+                account.open.insert(job, reservation);
+            }
+        }
+    }
+}
+
+impl BudgetAccount {
+    pub(super) fn release_reservation(&mut self, job: &str) -> Result<(), BudgetError> {
+        let open = self.open.get(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
+        if !open.attempts.is_empty() {
+            return Err(BudgetError::InUse(job.to_owned()));
+        }
+        self.open.remove(job);
+        Ok(())
+    }
+}

@@ -1,0 +1,167 @@
+//! One job's reservation in an account, and its charges so far.
+//!
+//! This module uses only the job's grant. It is independent of other jobs and of the account's limit.
+
+use std::collections::BTreeMap;
+
+use tributary_dp::account::{Spent, round_up};
+use tributary_job::Operation;
+
+use super::entry::ChargeEntry;
+use super::error::BudgetError;
+use super::grant::{Grant, PlanKind, total_rdp};
+
+/// The budget reserved for one job.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Reservation {
+    /// The terms. `None` in mode `none`, where each round is uploaded once and has no numeric cost.
+    pub grant: Option<Grant>,
+    /// Keys of the study and the project that the job names.
+    pub scope_keys: Vec<String>,
+    /// Charged attempts, by round and attempt number.
+    pub attempts: BTreeMap<(u32, u16), ChargedAttempt>,
+    /// Number of charged releases of each kind.
+    used: BTreeMap<Operation, u32>,
+    /// Renyi divergence charged under an adaptive plan.
+    spent: f64,
+}
+
+/// A charged attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChargedAttempt {
+    /// The kind of release.
+    pub kind: Operation,
+    /// Hash of the masked vector, hex.
+    pub payload: String,
+    /// Whether the vector was sent completely.
+    pub sent: bool,
+    /// As [`ChargeEntry::vector`].
+    pub vector: String,
+}
+
+impl Reservation {
+    pub(super) fn new(grant: Option<Grant>) -> Self {
+        let (attempts, used) = (BTreeMap::new(), BTreeMap::new());
+        Self { grant, scope_keys: Vec::new(), attempts, used, spent: 0.0 }
+    }
+
+    /// Returns whether some releases use only a subset of the privacy units.
+    pub(super) fn has_parts(&self) -> bool {
+        self.grant.iter().flat_map(|grant| grant.lines.values()).any(|line| !line.part.is_all())
+    }
+
+    /// Returns the total reserved amount.
+    pub fn reserved(&self) -> Spent {
+        self.grant.as_ref().map_or_else(Spent::default, Grant::reserved)
+    }
+
+    /// Returns the amount charged so far.
+    pub fn charged(&self) -> Spent {
+        let Some(grant) = &self.grant else { return Spent::default() };
+        let rdp = match grant.plan {
+            PlanKind::Adaptive => self.spent,
+            // Multiply instead of summing the charges, so that rounding never exceeds the reservation.
+            PlanKind::Static => {
+                total_rdp(grant.lines.iter().map(|(kind, line)| (line, self.used(*kind))))
+            }
+        };
+        Spent { rdp, gaussian: grant.gaussian(|kind, _| self.used(*kind)) }
+    }
+
+    /// Returns the cost in Gaussian differential privacy of one more release of a kind.
+    pub(super) fn marginal_gaussian_cost(&self, next: Operation) -> f64 {
+        let Some(grant) = &self.grant else { return 0.0 };
+        let after = grant.gaussian(|kind, _| self.used(*kind) + u32::from(*kind == next));
+        (after - grant.gaussian(|kind, _| self.used(*kind))).max(0.0)
+    }
+
+    /// Returns the number of remaining releases of each kind, or `None` in mode `none`.
+    pub fn remaining_releases(&self) -> Option<BTreeMap<Operation, u32>> {
+        let lines = &self.grant.as_ref()?.lines;
+        let left = |kind: &Operation, releases: u32| releases.saturating_sub(self.used(*kind));
+        Some(lines.iter().map(|(kind, line)| (*kind, left(kind, line.releases))).collect())
+    }
+
+    /// Returns whether any attempt of a round has been charged.
+    pub fn is_round_charged(&self, round: u32) -> bool {
+        self.round_attempts(round).next().is_some()
+    }
+
+    /// Returns a release's cost at the account's order: the granted price in a static plan, or its own cost in an
+    /// adaptive plan.
+    pub(super) fn price(
+        &self,
+        job: &str,
+        kind: Operation,
+        own: Option<f64>,
+    ) -> Result<f64, BudgetError> {
+        match (&self.grant, own) {
+            (None, None) => Ok(0.0),
+            (Some(grant), Some(own)) => {
+                let line = grant.lines.get(&kind);
+                let line = line.ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
+                match grant.plan {
+                    _ if own > line.each => Err(BudgetError::NotReserved(job.to_owned())),
+                    PlanKind::Static => Ok(line.each),
+                    PlanKind::Adaptive => Ok(own),
+                }
+            }
+            // A release has a cost if and only if it has noise. A mismatch means that the caller did not compute it.
+            _ => Err(BudgetError::BadCost),
+        }
+    }
+
+    /// Charges an attempt. A rejected charge changes nothing.
+    pub(super) fn pay(&mut self, charge: &ChargeEntry, rdp: f64) -> Result<(), BudgetError> {
+        let not_reserved = || BudgetError::NotReserved(charge.job.clone());
+        let (round, attempt) = (charge.round, charge.attempt);
+        let uploaded = match self.grant {
+            Some(_) => self.attempts.contains_key(&(round, attempt)),
+            // Without noise, the difference between two sums of a round would reveal an agency that is in only one, or
+            // a change in the data. Only an identical vector may be sent again.
+            None => self.attempts.contains_key(&(round, attempt)) || !self.repeats_vector(charge),
+        };
+        if uploaded {
+            return Err(BudgetError::AlreadyCharged { job: charge.job.clone(), round, attempt });
+        }
+        if (self.grant.is_some() && !charge.empty) != (rdp > 0.0) {
+            return Err(BudgetError::BadCost);
+        }
+        let used = self.used(charge.kind);
+        if let Some(grant) = self.grant.as_ref().filter(|_| !charge.empty) {
+            let line = grant.lines.get(&charge.kind).ok_or_else(not_reserved)?;
+            let spent = round_up(self.spent + rdp);
+            if used >= line.releases {
+                return Err(not_reserved());
+            }
+            match grant.plan {
+                PlanKind::Static if rdp != line.each => return Err(BudgetError::BadCost),
+                PlanKind::Adaptive if rdp > line.each || spent > grant.rdp => {
+                    return Err(not_reserved());
+                }
+                PlanKind::Static => {}
+                PlanKind::Adaptive => self.spent = spent,
+            }
+        }
+        self.used.insert(charge.kind, used + u32::from(!charge.empty));
+        let (kind, payload, vector) = (charge.kind, charge.payload.clone(), charge.vector.clone());
+        self.attempts
+            .insert((round, attempt), ChargedAttempt { kind, payload, sent: false, vector });
+        Ok(())
+    }
+
+    fn used(&self, kind: Operation) -> u32 {
+        self.used.get(&kind).copied().unwrap_or(0)
+    }
+
+    /// Whether every earlier attempt of a charge's round had the same vector.
+    fn repeats_vector(&self, charge: &ChargeEntry) -> bool {
+        let same =
+            |attempt: &ChargedAttempt| !charge.vector.is_empty() && attempt.vector == charge.vector;
+        self.round_attempts(charge.round).all(same)
+    }
+
+    fn round_attempts(&self, round: u32) -> impl Iterator<Item = &ChargedAttempt> {
+        self.attempts.range((round, 0)..=(round, u16::MAX)).map(|(_, attempt)| attempt)
+    }
+}

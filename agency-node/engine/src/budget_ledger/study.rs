@@ -1,0 +1,105 @@
+//! An upper bound on the epsilon that a study's jobs have committed, under the terms of the dataset's account.
+//!
+//! A study states its own epsilon limit. This module identifies a study by its hash, and accounts for a project in the
+//! same way under its [key](project_key).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_dp::account::Spent;
+use tributary_ledger::Entry;
+use tributary_secagg::Identity;
+
+use super::account::BudgetAccount;
+use super::reservation::Reservation;
+use super::{BudgetEntry, BudgetError, BudgetLedger, JobCost, unknown_dataset};
+
+/// Returns the key under which a project is accounted, in place of a study's hash. It uses the name, so a new charter
+/// does not reset the total.
+pub fn project_key(project: &str) -> String {
+    format!("project/{project}")
+}
+
+impl BudgetLedger {
+    /// As [`BudgetLedger::reserve`], for a job that may name a study, by its hash, and a project.
+    ///
+    /// # Errors
+    /// As [`BudgetLedger::reserve`]. The study's epsilon limit is not checked here: see
+    /// [`BudgetLedger::study_epsilon_with_job`].
+    pub fn reserve_for(
+        &mut self,
+        dataset: &str,
+        (job, study, project): (&str, Option<&str>, Option<&str>),
+        cost: &JobCost,
+        at: &str,
+        identity: &Identity,
+    ) -> Result<Option<Entry>, BudgetError> {
+        let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
+        let grant = cost.grant(&account.limit).ok_or(BudgetError::BadCost)?;
+        let (job, study) = (job.to_owned(), study.map(str::to_owned));
+        let project = project.map(str::to_owned);
+        let entry =
+            BudgetEntry::Granted { dataset: dataset.to_owned(), job, grant, study, project };
+        let opened = self.open_job(entry, at, identity);
+        opened.map_err(|error| self.with_advice(dataset, cost, error))
+    }
+
+    /// Epsilon that all jobs of a study have committed on a dataset's account. `None` without an account.
+    pub fn committed_by_study(&self, dataset: &str, study: &str) -> Option<f64> {
+        let account = self.account(dataset)?;
+        Some(account.limit.epsilon_at(&account.committed_by(study)))
+    }
+
+    /// Returns a study's committed epsilon including a new job, or `None` if the job is already open or closed.
+    pub fn study_epsilon_with_job(
+        &self,
+        dataset: &str,
+        study: &str,
+        job: &str,
+        cost: &JobCost,
+    ) -> Option<f64> {
+        let account = self.account(dataset)?;
+        let is_new = !account.open.contains_key(job) && !account.closed.contains(job);
+        let more = cost.grant(&account.limit).filter(|_| is_new)?.reserved();
+        Some(account.limit.epsilon_at(&account.committed_by(study).plus(more)))
+    }
+}
+
+impl BudgetAccount {
+    /// Adds a closed job's charges to its study or project.
+    pub(super) fn settle_study(&mut self, key: &str, spent: Spent) {
+        let sum = self.studies.entry(key.to_owned()).or_default();
+        *sum = sum.plus(spent);
+    }
+
+    /// Returns an upper bound on what each study has committed since an earlier state of this account. If
+    /// `reservations_counted` is set, everything committed in that state is already accounted for; otherwise only its
+    /// closed jobs are.
+    pub(super) fn studies_since(
+        &self,
+        earlier: Option<&Self>,
+        reservations_counted: bool,
+    ) -> BTreeMap<String, Spent> {
+        let before = |study: &String| match earlier {
+            Some(earlier) if reservations_counted => earlier.study_total(study),
+            Some(earlier) => earlier.studies.get(study).copied().unwrap_or_default(),
+            None => Spent::default(),
+        };
+        let open = self.open.values().flat_map(|open| &open.scope_keys);
+        let studies: BTreeSet<&String> = self.studies.keys().chain(open).collect();
+        let more = |study: &String| (study.clone(), self.study_total(study).since(before(study)));
+        studies.into_iter().map(more).filter(|(_, more)| *more != Spent::default()).collect()
+    }
+
+    fn committed_by(&self, study: &str) -> Spent {
+        let sum = self.study_total(study);
+        // The lost entries may have belonged to this study.
+        if self.written_off { sum.max(self.full_budget()) } else { sum }
+    }
+
+    /// Returns the charges of a study's closed jobs plus the reservations of its open jobs.
+    fn study_total(&self, study: &str) -> Spent {
+        let settled = self.studies.get(study).copied().unwrap_or_default();
+        let open = self.open.values().filter(|open| open.scope_keys.iter().any(|key| key == study));
+        open.map(Reservation::reserved).fold(settled, Spent::plus)
+    }
+}

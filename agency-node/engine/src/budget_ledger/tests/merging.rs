@@ -1,0 +1,212 @@
+//! Tests that merging two accounts neither loses spending nor creates budget, under either accounting method.
+
+use tributary_dp::account::AccountingMethod;
+
+use super::*;
+
+/// Creates a ledger with the datasets `d` and `e` under the given terms.
+fn ledger_with_two_accounts(
+    identity: &Identity,
+    d: BudgetLimit,
+    e: BudgetLimit,
+) -> (BudgetLedger, Vec<Entry>) {
+    let mut book = BudgetLedger::replay(&[]).unwrap();
+    let entries = [("d", d), ("e", e)]
+        .map(|(name, limit)| book.register(name, limit, AT, identity).unwrap())
+        .to_vec();
+    (book, entries)
+}
+
+fn limit(epsilon: f64) -> BudgetLimit {
+    BudgetLimit::new(epsilon, 1e-6).unwrap()
+}
+
+/// Runs and closes a job that uses one of its two reserved releases.
+fn spend(
+    book: &mut BudgetLedger,
+    (dataset, job): (&str, &str),
+    z: f64,
+    identity: &Identity,
+) -> Vec<Entry> {
+    let reserved = book.reserve(dataset, job, &cost(z, 2), AT, identity).unwrap();
+    let paid = book.charge(dataset, charge(job, 0), Some(&gaussian(z)), AT, identity).unwrap();
+    let closed = book.close(job, AT, identity).unwrap();
+    reserved.into_iter().chain([paid]).chain(closed).collect()
+}
+
+#[test]
+fn what_both_have_spent_is_added_up_on_the_tighter_terms() {
+    let identity = identity();
+    // Both accounting methods, alone and mixed.
+    for (first, second, counts_both) in [
+        (limit(4.0), limit(3.0), true),
+        (renyi_limit(4.0), renyi_limit(3.0), false),
+        (renyi_limit(4.0), limit(3.0), false),
+        (limit(4.0), renyi_limit(3.0), false),
+    ] {
+        let (mut book, mut entries) = ledger_with_two_accounts(&identity, first, second);
+        entries.push(book.share("f", "e", AT, &identity).unwrap());
+        entries.extend(spend(&mut book, ("d", "one"), 8.0, &identity));
+        entries.extend(spend(&mut book, ("f", "two"), 9.0, &identity));
+        let before = ["d", "e"].map(|name| book.account(name).unwrap().clone());
+        entries.push(book.merge_accounts("e", "d", AT, &identity).unwrap());
+        let joint = book.account("e").unwrap();
+        let [d, e] = &before;
+        let (sum, distance) = (joint.charged(), d.delta_terms().distance);
+        assert!(sum.rdp >= d.charged().rdp + e.charged().rdp);
+        assert!(sum.gaussian >= d.charged().gaussian + e.charged().gaussian);
+        assert!(joint.delta_terms().distance >= distance + e.delta_terms().distance);
+        assert_eq!((joint.limit.epsilon, joint.limit.order), (3.0, d.limit.order));
+        // Gaussian differential privacy is used as long as every charge has a Gaussian cost.
+        let fits = joint.limit.terms().method_with_room(&sum, &Default::default());
+        assert_eq!(fits == Some(AccountingMethod::Gaussian), counts_both, "{fits:?}");
+        let status = book.status("d").unwrap();
+        for account in &before {
+            let old = account.status();
+            assert!(status.left <= old.left && status.spent > old.spent, "{status:?} {old:?}");
+        }
+        let year = book.yearly_spending("e", "three", None, None).unwrap();
+        assert!((year.committed - status.spent).abs() < 1e-9, "{year:?} {status:?}");
+        // All datasets now use the merged account, and closed jobs stay closed.
+        assert_eq!(["d", "e", "f"].map(|name| book.account_name(name)), [Some("d"); 3]);
+        assert!(book.is_closed("one") && book.is_closed("two") && book.accounts().len() == 1);
+        assert_eq!(BudgetLedger::replay(&entries).unwrap().status("f"), Some(status));
+        // Later jobs are charged to the merged account, and their unused reservations are freed.
+        entries.extend(book.reserve("e", "three", &cost(20.0, 5), AT, &identity).unwrap());
+        let reserved = book.status("d").unwrap();
+        assert!(reserved.committed > reserved.spent && reserved.spent == status.spent);
+        let charge = charge("three", 0);
+        entries.push(book.charge("e", charge, Some(&gaussian(20.0)), AT, &identity).unwrap());
+        entries.extend(book.close("three", AT, &identity).unwrap());
+        let after = book.status("f").unwrap();
+        assert!(after.spent > status.spent && after.committed < reserved.committed);
+        entries.push(book.tighten("e", 2.9, AT, &identity).unwrap());
+        assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), book.status("f"));
+    }
+}
+
+/// Merging with an unused account preserves the other account's accounting method.
+#[test]
+fn who_has_spent_nothing_changes_no_price() {
+    let identity = identity();
+    for (first, second, expected) in [
+        (limit(4.0), renyi_limit(4.0), limit(4.0)),
+        (renyi_limit(4.0), limit(4.0), renyi_limit(4.0)),
+    ] {
+        let (mut book, _) = ledger_with_two_accounts(&identity, first, second);
+        // Reserved, and given back.
+        book.reserve("e", "unused", &cost(20.0, 1), AT, &identity).unwrap();
+        book.close("unused", AT, &identity).unwrap();
+        spend(&mut book, ("d", "one"), 8.0, &identity);
+        let before = book.status("d").unwrap();
+        book.merge_accounts("d", "e", AT, &identity).unwrap();
+        let joint = book.account("e").unwrap();
+        assert_eq!(joint.limit.gaussian, expected.gaussian);
+        assert!((joint.limit.rdp / expected.rdp - 1.0).abs() < 1e-9);
+        assert!((joint.status().spent - before.spent).abs() < 1e-9);
+    }
+    // Without a charge the terms are those of a new account.
+    let (mut book, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
+    book.merge_accounts("d", "e", AT, &identity).unwrap();
+    assert_eq!(book.account("d").unwrap().limit, limit(2.0));
+}
+
+#[test]
+fn nothing_is_left_where_the_sum_or_its_terms_leave_nothing() {
+    let identity = identity();
+    // The smaller limit cannot be expressed at the Renyi order of the larger one.
+    let (mut book, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
+    spend(&mut book, ("d", "one"), 20.0, &identity);
+    book.merge_accounts("e", "d", AT, &identity).unwrap();
+    let status = book.status("e").unwrap();
+    assert_eq!((status.limit, status.left, status.share), (2.0, 0.0, 1.0));
+    let refused = book.reserve("e", "two", &cost(1e4, 1), AT, &identity).unwrap_err();
+    assert!(matches!(refused, BudgetError::Exhausted(_)), "{refused}");
+    // Each has spent more than half.
+    let (mut book, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
+    for (dataset, job) in [("d", "one"), ("e", "two")] {
+        book.reserve(dataset, job, &cost(1.6, 1), AT, &identity).unwrap();
+        let charge = charge(job, 0);
+        book.charge(dataset, charge, Some(&gaussian(1.6)), AT, &identity).unwrap();
+        book.close(job, AT, &identity).unwrap();
+    }
+    book.merge_accounts("d", "e", AT, &identity).unwrap();
+    assert!(book.status("e").unwrap().share >= 1.0);
+    // Entries of one of them were lost.
+    let (mut book, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
+    book.write_off(&Head::default(), AT, &identity).unwrap();
+    book.register("f", limit(4.0), AT, &identity).unwrap();
+    book.merge_accounts("f", "e", AT, &identity).unwrap();
+    assert!(book.status("f").unwrap().share >= 1.0);
+}
+
+#[test]
+fn accounts_stay_apart_during_a_job_and_where_they_hide_different_things() {
+    let identity = identity();
+    let (mut book, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
+    let not = |error: BudgetError| match error {
+        BudgetError::Merge(why) => why,
+        other => panic!("{other}"),
+    };
+    book.reserve("e", "job", &cost(20.0, 1), AT, &identity).unwrap();
+    for (one, two) in [("d", "e"), ("e", "d")] {
+        let why = not(book.merge_accounts(one, two, AT, &identity).unwrap_err());
+        assert_eq!(why, MergeError::JobOpen { dataset: "e".into(), job: "job".into() });
+    }
+    book.close("job", AT, &identity).unwrap();
+    let unknown = book.merge_accounts("e", "none", AT, &identity).unwrap_err();
+    assert_eq!(unknown, BudgetError::UnknownDataset("none".into()));
+    // A forged entry cannot create budget.
+    spend(&mut book, ("d", "paid"), 20.0, &identity);
+    let four = limit(4.0);
+    for limit in [
+        limit(5.0),
+        BudgetLimit { delta: 1e-5, ..four },
+        BudgetLimit { rdp: 2.0 * four.rdp, ..four },
+        // As if the second accounting method could use all of delta.
+        renyi_limit(4.0),
+        // The account's spending is meaningless under another account's conversion rates.
+        BudgetLimit { gaussian: limit(3.0).gaussian, ..four },
+    ] {
+        let (dataset, with) = ("e".to_owned(), "d".to_owned());
+        let entry = BudgetEntry::Joined { dataset, with, limit };
+        assert_eq!(not(book.apply(&entry, AT).unwrap_err()), MergeError::LooserTerms);
+    }
+    book.merge_accounts("e", "d", AT, &identity).unwrap();
+    let again = not(book.merge_accounts("e", "d", AT, &identity).unwrap_err());
+    assert_eq!(again, MergeError::AlreadyShared("e".into(), "d".into()));
+    let (mut book, _) =
+        ledger_with_two_accounts(&identity, four, four.for_unit(ProtectedUnit::Person));
+    let why = not(book.merge_accounts("e", "d", AT, &identity).unwrap_err());
+    assert_eq!(why, MergeError::DifferentUnits(ProtectedUnit::Person, ProtectedUnit::Record));
+}
+
+/// If a copy of the node directory merged two budgets and kept spending, that spending counts once in each budget here.
+#[test]
+fn what_a_joint_budget_spent_elsewhere_counts_in_every_budget_that_it_was() {
+    let identity = identity();
+    for joined_here in [false, true] {
+        let (mut here, mut entries) = ledger_with_two_accounts(&identity, limit(8.0), limit(8.0));
+        entries.extend(spend(&mut here, ("d", "one"), 5.0, &identity));
+        entries.extend(spend(&mut here, ("e", "two"), 5.0, &identity));
+        let (mut there, mut others) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+        others.push(there.merge_accounts("d", "e", AT, &identity).unwrap());
+        others.extend(spend(&mut there, ("d", "three"), 20.0, &identity));
+        if joined_here {
+            entries.push(here.merge_accounts("e", "d", AT, &identity).unwrap());
+        }
+        let charged =
+            |book: &BudgetLedger| ["d", "e"].map(|name| book.account(name).unwrap().charged());
+        let before = charged(&here);
+        let absorbed = here.absorb(&entries, &others, AT, &identity).unwrap();
+        assert_eq!(absorbed.len(), if joined_here { 1 } else { 2 });
+        let three = gaussian(20.0).at(here.account("e").unwrap().limit.order).unwrap();
+        for (now, before) in charged(&here).into_iter().zip(before) {
+            let (rdp, mu_squared) = (now.rdp - before.rdp, now.gaussian - before.gaussian);
+            assert!(rdp >= three * (1.0 - 1e-12) && rdp < three + 1e-9);
+            assert!((mu_squared * 400.0 - 1.0).abs() < 1e-9, "{mu_squared}");
+        }
+        entries.extend(absorbed);
+        assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), here.status("d"));
+    }
+}

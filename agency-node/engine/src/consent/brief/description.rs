@@ -1,0 +1,270 @@
+//! Describes the model that a job trains and the columns that it reads, for a data steward. A query provides its own
+//! description.
+//!
+//! The descriptions use only the job specification, not the policy or the budget.
+
+use tributary_job::JobSpec;
+use tributary_job::card::CardSpec;
+use tributary_job::fairness::{FairnessSpec, GateSpec};
+use tributary_job::query::{Column, QuerySpec};
+use tributary_job::spec::{FeatureSpec, FeatureUse, GroupSpec, LabelValues, printable};
+
+/// Note on a column that the model predicts in place of a label.
+const TARGET_NOTE: &str = "; the target";
+
+/// Warning for any model that learns numeric targets without noise.
+const EXACT_TARGET_WARNING: &str =
+    "without noise a column that singles one record out puts the record's numbers into the sum";
+
+/// Warning for a model that learns other labels without noise.
+const EXACT_LABEL_WARNING: &str =
+    "without noise a column that singles one record out shows how that record is labelled";
+
+/// Describes the model.
+pub(super) fn describe_model(spec: &JobSpec) -> String {
+    let words = spec.model.family().describe_for(&spec.data);
+    match (spec.may_reveal_targets(), spec.may_reveal_labels()) {
+        (true, _) => format!("{words}; {EXACT_TARGET_WARNING}"),
+        (false, true) => format!("{words}; {EXACT_LABEL_WARNING}"),
+        (false, false) => words,
+    }
+}
+
+/// Returns one line for each of the author's statements in the model card.
+pub(super) fn describe_card_texts(spec: &JobSpec) -> Vec<String> {
+    let Some(CardSpec { intended_use, limits, .. }) = &spec.card else { return Vec::new() };
+    let texts = [("it is meant for this", intended_use), ("these are its limits", limits)];
+    let line = |(what, text): (&str, &Option<String>)| {
+        let text = printable(text.as_deref()?);
+        Some(format!(
+            "the documents that go with its model say in its author's words that {what}: \"{text}\""
+        ))
+    };
+    texts.into_iter().filter_map(line).collect()
+}
+
+/// The columns that are read, with what they are used for.
+pub(super) fn describe_columns(spec: &JobSpec) -> Vec<String> {
+    let columns =
+        spec.query.as_ref().map_or_else(|| describe_training_columns(spec), describe_query_columns);
+    columns.iter().map(|column| printable(column)).collect()
+}
+
+/// Describes the fairness gate that the model must pass to leave the aggregator, if there is one.
+pub(super) fn describe_gate(spec: &JobSpec) -> Option<String> {
+    let FairnessSpec { gate, threshold, .. } = spec.fairness.as_ref()?;
+    let line = |line: &GateSpec| {
+        let metric = line.metric.name().replace('_', " ");
+        match (line.difference, line.ratio) {
+            (_, Some(min_ratio)) => {
+                format!("{metric} by {}, at least {min_ratio} of any other's", line.by)
+            }
+            (max_difference, None) => {
+                format!(
+                    "{metric} by {}, at most {} apart",
+                    line.by,
+                    max_difference.unwrap_or_default()
+                )
+            }
+        }
+    };
+    let lines: Vec<String> = gate.iter().map(line).collect();
+    Some(printable(&format!(
+        "its model leaves the aggregator only if it passes the fairness gate, or if an operator waives the gate: {} \
+         (a record is predicted positive from probability {threshold}). The job's author chose these limits, which \
+         may be stricter than any model can meet",
+        lines.join("; ")
+    )))
+}
+
+fn describe_query_columns(query: &QuerySpec) -> Vec<String> {
+    let column = |(name, column): (&String, &Column)| match column {
+        Column::Number { .. } => format!("{name} (a number)"),
+        Column::Text { values } => format!("{name} (one of {} listed values)", values.len()),
+        Column::Time { column, part, .. } => format!("{column} (the {})", part.description()),
+    };
+    let person =
+        query.person.iter().map(|person| format!("{} (the person identifier)", person.column));
+    query.columns.iter().map(column).chain(person).collect()
+}
+
+fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
+    let data = &spec.data;
+    let feature = |part: FeatureUse<'_>| {
+        let (name, learned) = (part.name(), if part.is_learned { TARGET_NOTE } else { "" });
+        match part.feature {
+            FeatureSpec::Numeric { min, max, .. } => {
+                format!("{name} (a number, clamped to {min} to {max}{learned})")
+            }
+            FeatureSpec::Category { values, .. } => {
+                format!("{name} (one of {} listed values{learned})", values.len())
+            }
+            FeatureSpec::Block { min, max, .. } => {
+                format!("{name} (numbers, clamped to {min} to {max}{learned})")
+            }
+        }
+    };
+    let text = data.text.iter();
+    let text = text.flat_map(|text| {
+        let prompts =
+            text.prompt_columns().map(|column| format!("{column} (read before each answer)"));
+        let kind = if text.conversation.is_some() { "a conversation in each row" } else { "text" };
+        let own = format!("{} ({kind}, {} tokens at a time)", text.column, text.context);
+        let pair =
+            text.pair.iter().map(|column| format!("{column} (text that is compared with it)"));
+        std::iter::once(own).chain(pair).chain(prompts)
+    });
+    // Language models and models that predict their own numeric columns have no separate label.
+    let label = data.has_label().then_some(&data.label.column);
+    let label = label.map(|column| match data.label.values {
+        LabelValues::Number { min, max } => {
+            format!("{column} (the target: a number, clamped to {min} to {max})")
+        }
+        LabelValues::Count { max } => {
+            format!("{column} (the target: a count, clamped to {max})")
+        }
+        _ => format!("{column} (the target)"),
+    });
+    let duration = data.label.duration.iter();
+    let duration = duration.map(|column| format!("{column} (the time to the event)"));
+    let exposure = data.label.exposure.iter();
+    let exposure = exposure.map(|column| format!("{column} (the exposure of the count)"));
+    let duration = duration.chain(exposure);
+    let person =
+        data.person_column.iter().map(|column| format!("{column} (the person identifier)"));
+    let groups = data.groups.iter().map(|groups| describe_group_column(spec, groups));
+    let features = spec.feature_uses().into_iter().map(feature);
+    features.chain(text).chain(label).chain(duration).chain(person).chain(groups).collect()
+}
+
+/// Describes a column with a sensitive attribute, such as sex.
+fn describe_group_column(spec: &JobSpec, groups: &GroupSpec) -> String {
+    let (column, names) = (&groups.column, groups.names().join(", "));
+    let is_input = spec.data.features.iter().any(|f| f.columns().any(|input| input == **column));
+    let input = if is_input { "" } else { "; the model never sees it" };
+    let repair = match &spec.repair {
+        Some(repair) if repair.by == *column => {
+            "; training leaves some records out, by group and label"
+        }
+        _ => "",
+    };
+    let read = match spec.fairness {
+        Some(_) => "read to count records by group",
+        None => "read to tell groups apart",
+    };
+    format!("{column} ({read}: {names}{input}{repair})")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tributary_job::spec::ModelSpec;
+
+    const GAPS: &str = include_str!("../../../../../simulations/scenarios/gaps-job.toml");
+    const BABBLE: &str = include_str!("../../../../../simulations/scenarios/babble-job.toml");
+
+    #[test]
+    fn a_job_over_text_names_its_column_and_what_its_model_may_give_away() {
+        for (job, says) in [(BABBLE, "can repeat texts"), (GAPS, "can reveal texts")] {
+            let spec = JobSpec::from_toml(job).unwrap();
+            let words = describe_model(&spec);
+            assert!(words.starts_with("language model: ") && words.contains(says), "{words}");
+            let wanted = ["text (text, 32 tokens at a time)", "speaker (the person identifier)"];
+            assert_eq!(describe_columns(&spec), wanted);
+        }
+        let mut spec = JobSpec::from_toml(GAPS).unwrap();
+        if let ModelSpec::Encoder(model) = &mut spec.model {
+            model.masking = None;
+        }
+        spec.data.label = tributary_job::spec::LabelSpec::binary("topic", "a", "b");
+        assert!(describe_model(&spec).contains("all of it trained, with 1 outputs"));
+        assert_eq!(describe_columns(&spec)[1], "topic (the target)");
+    }
+
+    /// A regression job, which becomes an autoencoder if one word is replaced.
+    const NUMBERS: &str = r#"
+        name = "stay"
+        description = "How long a stay will be."
+        agencies = ["a", "b", "c"]
+        dataset = "stays"
+        [data]
+        features = [
+            { kind = "numeric", column = "age", min = 0, max = 110 },
+            { kind = "block", prefix = "d", count = 3, min = 0, max = 60 },
+        ]
+        [model]
+        family = "graph"
+        target = "features"
+        inputs = [{ shape = [1, 2] }]
+        steps = [{ op = "linear", x = 0, weight = "w" }]
+        tensors = [{ name = "w", shape = [2, 2], initial = { fill = 0.5 } }]
+        [training]
+        rounds = 3
+        learning_rate = 0.5
+        [privacy]
+        mode = "none"
+    "#;
+
+    #[test]
+    fn numbers_that_are_learned_are_told_from_those_that_are_read() {
+        let spec = JobSpec::from_toml(NUMBERS).unwrap();
+        assert!(
+            describe_model(&spec).contains("it learns to predict numbers, and can repeat those")
+        );
+        assert!(describe_model(&spec).ends_with(EXACT_TARGET_WARNING), "{}", describe_model(&spec));
+        let private =
+            "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1";
+        let hidden = JobSpec::from_toml(&NUMBERS.replace("mode = \"none\"", private)).unwrap();
+        assert!(
+            !describe_model(&hidden).contains(EXACT_TARGET_WARNING),
+            "{}",
+            describe_model(&hidden)
+        );
+        let wanted = [
+            "age (a number, clamped to 0 to 110)",
+            "d0 to d0 (numbers, clamped to 0 to 60)",
+            "d1 to d2 (numbers, clamped to 0 to 60; the target)",
+        ];
+        assert_eq!(describe_columns(&spec), wanted);
+        let copy = NUMBERS.replace("\"features\"", "\"inputs\"").replace("[1, 2]", "[1, 4]");
+        let spec = JobSpec::from_toml(&copy.replace("[2, 2]", "[4, 4]")).unwrap();
+        assert!(
+            describe_model(&spec).contains("it learns to reconstruct its inputs, and can repeat")
+        );
+        assert_eq!(describe_columns(&spec).len(), 2);
+    }
+
+    #[test]
+    fn a_column_that_only_counts_is_told_from_an_input() {
+        let text = crate::fixtures::groups::job("");
+        let columns = |text: &str| describe_columns(&JobSpec::from_toml(text).unwrap()).join("\n");
+        let sex = "sex (read to count records by group: f, m";
+        assert!(columns(&text).contains(&format!("{sex}; the model never sees it)")));
+        let input = "features = [{ kind = \"category\", column = \"sex\", values = [\"f\"] }, ";
+        let input = text.replace("features = [", input);
+        assert!(columns(&input).contains(&format!("{sex})")), "{}", columns(&input));
+        let steers = columns(&text.replace("\"f\"", "\"f\\u001b[2J\""));
+        assert!(steers.contains("f [2J, m") && !steers.contains('\u{1b}'), "{steers:?}");
+        let repair = "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
+        assert!(columns(&(text.clone() + repair)).contains("training leaves some records out"));
+        let alone = text.split("\n[fairness]").next().unwrap().to_owned() + repair;
+        assert!(columns(&alone).contains("sex (read to tell groups apart: f, m"));
+    }
+
+    #[test]
+    fn whoever_approves_a_gate_can_read_it() {
+        let more = "threshold = 0.7\n";
+        let text = crate::fixtures::groups::job(more);
+        let ratio = "gate = [{ metric = \"true_positive_rate\", by = \"sex\", ratio = 0.8 }, ";
+        let spec = JobSpec::from_toml(&text.replace("gate = [", ratio)).unwrap();
+        let words = describe_gate(&spec).unwrap();
+        for part in [
+            "true positive rate by sex, at least 0.8 of any other's",
+            "; selection rate by sex, at most 0.5 apart (",
+            "from probability 0.7)",
+        ] {
+            assert!(words.contains(part), "{part}: {words}");
+        }
+        assert_eq!(describe_gate(&JobSpec::from_toml(GAPS).unwrap()), None);
+    }
+}

@@ -1,0 +1,118 @@
+//! Finds the columns that a job reads but the dataset card does not show. Neither a study's approval nor the policy's
+//! automatic bounds cover them, because no steward has reviewed the job.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_data::source::column_key;
+use tributary_job::JobSpec;
+use tributary_job::catalogue::{ColumnCard, DatasetCard, Study, UnpublishedColumns};
+
+use super::error::UnreadableCard;
+use crate::policy::Policy;
+
+/// A dataset's card, if it has one, or why it cannot be read.
+pub type CardLookup = Result<Option<DatasetCard>, UnreadableCard>;
+
+/// Compares a job's columns with its dataset card. The returned messages are for the operator.
+#[derive(Clone, Copy)]
+pub(super) struct ColumnCheck<'a> {
+    pub(super) policy: &'a Policy,
+    pub(super) spec: &'a JobSpec,
+    pub(super) card: &'a CardLookup,
+}
+
+/// The columns that a dataset's mapping derives, each with its source columns in the table.
+pub type DerivedColumns = BTreeMap<String, Vec<String>>;
+
+/// Extends a card so that columns derived from hidden columns are hidden too, unless the card lists them.
+pub fn with_derived_columns(card: CardLookup, derived: Option<&DerivedColumns>) -> CardLookup {
+    let Some(derived) = derived.filter(|derived| !derived.is_empty()) else { return card };
+    card.map(|found| found.map(|card| hide_derived_columns(card, derived)))
+}
+
+fn hide_derived_columns(mut card: DatasetCard, derived: &DerivedColumns) -> DatasetCard {
+    let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
+    let hidden: BTreeSet<String> = hidden.map(|(name, _)| column_key(name)).collect();
+    let named: BTreeSet<String> = card.columns.keys().map(|name| column_key(name)).collect();
+    let is_of_hidden =
+        |inputs: &[String]| inputs.iter().any(|input| hidden.contains(&column_key(input)));
+    let derived = derived.iter().filter(|(name, inputs)| {
+        !hidden.is_empty() && is_of_hidden(inputs) && !named.contains(&column_key(name))
+    });
+    let hide = |(name, _): (&String, _)| {
+        (name.clone(), ColumnCard { hidden: true, ..ColumnCard::default() })
+    };
+    card.columns.extend(derived.map(hide));
+    card
+}
+
+/// The columns of a job that its dataset's card does not show.
+pub fn unshown_columns(
+    policy: &Policy,
+    spec: &JobSpec,
+    card: Option<&DatasetCard>,
+) -> UnpublishedColumns {
+    let persons = policy.person_columns.get(&spec.dataset);
+    UnpublishedColumns::from_job(spec, card, persons.map(String::as_str))
+}
+
+impl ColumnCheck<'_> {
+    /// Returns the job's columns that the card hides, or none if the card is unreadable.
+    pub(super) fn hidden_names(self) -> Vec<String> {
+        let Ok(Some(card)) = self.card else { return Vec::new() };
+        // Fast path: most cards hide nothing, and this runs before every round.
+        match card.columns.values().any(|column| column.hidden) {
+            true => unshown_columns(self.policy, self.spec, Some(card)).hidden,
+            false => Vec::new(),
+        }
+    }
+
+    /// Describes the hidden columns that the job reads. An unreadable card is reported too, since it may hide any
+    /// column.
+    pub(super) fn describe_hidden(self) -> Option<String> {
+        if let Err(problem) = self.card {
+            return Some(problem.to_string());
+        }
+        let hidden = self.hidden_names();
+        let why = format!("which the card of {} hides", self.spec.dataset);
+        describe_reads(&hidden, &why)
+    }
+
+    /// Describes the job's columns that no card shows.
+    pub(super) fn describe_unshown(self) -> Option<String> {
+        let (card, dataset) = (self.card.as_ref().ok()?.as_ref(), &self.spec.dataset);
+        let why = match card {
+            Some(_) => format!("which the card of {dataset} does not show"),
+            None => format!("and {dataset} has no card that shows it"),
+        };
+        describe_reads(&unshown_columns(self.policy, self.spec, card).not_on_card, &why)
+    }
+
+    /// Returns the reason why a steward must review the job, if any.
+    pub(super) fn review_reason(self) -> Option<String> {
+        self.describe_hidden().or_else(|| self.describe_unshown())
+    }
+
+    /// Describes the job's columns that its study does not list, if the study lists any.
+    pub(super) fn describe_outside_study(self, study: &Study) -> Option<String> {
+        let persons = self.policy.person_columns.get(&self.spec.dataset);
+        let beside = study.uncovered_columns(self.spec, persons.map(String::as_str));
+        describe_reads(&beside, "which its study does not name")
+    }
+
+    /// Returns the reason why the study's approval does not cover the job. Columns that the study lists were approved
+    /// by name.
+    pub(super) fn describe_uncovered(self, study: &Study) -> Option<String> {
+        match study.columns.is_empty() {
+            true => self.review_reason(),
+            false => self.describe_hidden().or_else(|| self.describe_outside_study(study)),
+        }
+    }
+}
+
+fn describe_reads(columns: &[String], why: &str) -> Option<String> {
+    (!columns.is_empty()).then(|| format!("it reads {}, {why}", columns.join(", ")))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,126 @@
+//! Tests that every column that any kind of job selects is checked against the card, however the job is authorised.
+
+use std::collections::BTreeSet;
+
+use tributary_data::source::{Row, Table};
+use tributary_data::{Assets, DataError, Dataset, query};
+use tributary_dp::SecretRng;
+use tributary_job::query::{Grid, Person};
+use tributary_job::spec::{
+    BoundsFrom, DataSpec, FeatureSpec, GroupSpec, LabelSpec, TextSpec, TokenizerSpec, Transform,
+};
+
+use super::*;
+use crate::fixtures::questions::{QUESTION, card_for};
+use crate::fixtures::{JOB, policy};
+
+/// An empty table that has every column and records which ones are selected.
+#[derive(Default)]
+struct RecordingTable(BTreeSet<String>);
+
+impl Table for RecordingTable {
+    fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
+        self.0.extend(columns.iter().cloned());
+        Ok(())
+    }
+
+    fn next(&mut self, _row: &mut Row) -> Result<bool, DataError> {
+        Ok(false)
+    }
+
+    fn names(&self) -> Option<Vec<String>> {
+        None
+    }
+}
+
+/// Returns jobs that together use every setting that can name a column. All fields are listed explicitly, so a new
+/// field must be added here too.
+fn jobs() -> Vec<JobSpec> {
+    let groups = vec![GroupSpec {
+        column: "sex".into(),
+        values: vec!["f".into(), "m".into()],
+        edges: Vec::new(),
+    }];
+    let table = DataSpec {
+        label: LabelSpec::time_to_event("event", "1", "0", "days"),
+        features: vec![
+            FeatureSpec::numeric("age", 0.0, 110.0, Transform::Identity),
+            FeatureSpec::Category { column: "ward".into(), values: vec!["heart".into()] },
+            FeatureSpec::Block { prefix: "px".into(), count: 3, min: 0.0, max: 1.0 },
+        ],
+        text: None,
+        person_column: Some("patient".into()),
+        max_records_per_person: None,
+        groups: groups.clone(),
+        bounds_from: BoundsFrom::Public,
+    };
+    let text = DataSpec {
+        label: LabelSpec::binary("topic", "a", "b"),
+        features: Vec::new(),
+        text: Some(TextSpec {
+            column: "note".into(),
+            context: 8,
+            tokenizer: TokenizerSpec::Bytes,
+            masked: false,
+            prompt: None,
+            end: None,
+            pair: Some("reply".into()),
+            conversation: None,
+            prefers_answer: false,
+        }),
+        person_column: Some("patient".into()),
+        max_records_per_person: None,
+        groups,
+        bounds_from: BoundsFrom::Public,
+    };
+    let toy = JobSpec::from_toml(JOB).unwrap();
+    let mut question = JobSpec::from_toml(QUESTION).unwrap();
+    question.query.as_mut().unwrap().person = Some(Person { column: "patient".into(), records: 2 });
+    let job = |data: DataSpec| JobSpec { data, ..toy.clone() };
+    vec![job(table), job(text), question]
+}
+
+#[test]
+fn a_table_is_asked_for_no_column_that_the_list_lacks() {
+    for spec in jobs() {
+        let mut table = RecordingTable::default();
+        // An empty table may be an error, but the columns are selected before any row is read.
+        match &spec.query {
+            Some(asked) => {
+                let mut rng = SecretRng::danger_deterministic([1; 32]);
+                let grid = Grid::finest(1);
+                drop(query::compute_sums(&mut table, asked, grid, &mut rng));
+            }
+            None => {
+                drop(Dataset::read_table_tolerant(&mut table, &spec.data, &Assets::none()));
+            }
+        }
+        let listed = spec.columns_read().into_iter().flat_map(|read| read.names());
+        let listed: BTreeSet<String> = listed.map(|name| name.into_owned()).collect();
+        assert!(listed.len() > 2 && table.0 == listed, "{listed:?}, asked for {:?}", table.0);
+    }
+}
+
+#[test]
+fn each_column_is_found_on_the_card_as_a_table_would_find_it() {
+    for spec in jobs() {
+        let whole = card_for(&spec);
+        let rules = policy();
+        assert!(unshown_columns(&rules, &spec, Some(&whole)).is_empty());
+        assert_eq!(unshown_columns(&rules, &spec, None).hidden, [""; 0]);
+        for name in whole.columns.keys() {
+            let mut card = whole.clone();
+            let mut column = card.columns.remove(name).unwrap();
+            let found = unshown_columns(&rules, &spec, Some(&card));
+            assert_eq!((found.hidden.len(), found.not_on_card.len()), (0, 1), "{name}");
+            column.hidden = true;
+            card.columns.insert(format!("{} ", name.to_uppercase()), column);
+            let found = unshown_columns(&rules, &spec, Some(&card));
+            assert_eq!((found.hidden.len(), found.not_on_card.len()), (1, 0), "{name}");
+            // A job may use the person column that the policy names, but only to identify persons.
+            let mut named = policy();
+            named.person_columns.insert("d".into(), name.clone());
+            assert_eq!(unshown_columns(&named, &spec, Some(&card)).is_empty(), name == "patient");
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! The limits of approvals that are given without seeing the job: those of a study, and the policy's automatic
+//! approval.
+//!
+//! Each field of a job is either bounded by some other rule or needs human review, in which case a data steward must
+//! read that specific job. The approval guide has the same list.
+
+use std::fmt;
+
+use tributary_job::JobSpec;
+use tributary_job::card::CardSpec;
+use tributary_job::spec::BoundsFrom;
+
+/// A property of a job that requires review by a data steward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReviewReason {
+    /// The job supplies a custom network.
+    Network,
+    /// The job learns numeric targets without noise.
+    ExactTargets,
+    /// The job learns class labels without noise.
+    ExactLabels,
+    /// The job is an analysis without noise.
+    ExactAnalysis,
+    /// The job is a regression with a term for each agency.
+    AgencyEffects,
+    /// The job's bounds and values were read from a table, so epsilon does not cover them.
+    TableBounds,
+    /// The model's documents name the agencies.
+    AgencyNames,
+    /// The model's documents contain free text by the job's author.
+    FreeText,
+}
+
+impl fmt::Display for ReviewReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Network => "the job uses a custom network",
+            Self::ExactTargets => {
+                "the job learns a numeric target without noise, which can reveal individual records"
+            }
+            Self::ExactLabels => {
+                "the job learns without noise, which can reveal the labels of individual records"
+            }
+            Self::ExactAnalysis => "the analysis has no noise, which can reveal individual records",
+            Self::AgencyEffects => "the result has an estimate for this agency, beside its name",
+            Self::TableBounds => "the job's bounds and values were read from a table, and epsilon does not cover them",
+            Self::AgencyNames => "the documents of its model name this agency",
+            Self::FreeText => {
+                "the model's documents have unreviewed text that speaks for this agency or mentions agencies"
+            }
+        })
+    }
+}
+
+/// Returns the first property of a job that requires review. `knows_network` states that the automatic bounds or the
+/// study's approval also cover the job's network.
+pub(super) fn find_review_reason(spec: &JobSpec, knows_network: bool) -> Option<ReviewReason> {
+    // Destructure exhaustively, so that a new field causes a compile error.
+    let JobSpec {
+        // A label in lists and logs.
+        name: _,
+        // Free text that affects no computation. It needs review only if it mentions agencies.
+        description,
+        // Bounded by the pinned keys and the policy's minimum number of agencies in a sum.
+        agencies,
+        // Must be the study's dataset or one that the policy lists.
+        dataset: _,
+        // The card or the study limits the columns, and noise hides each record. Numeric targets without noise, and
+        // bounds read from a table, need review.
+        data: _,
+        // The policy limits model families and sizes. A custom network needs review.
+        model,
+        // The policy's limits on rounds, passes, memory and disk.
+        training: _,
+        // The policy's modes and limits, and the budget.
+        privacy: _,
+        // Operations that a study or the policy has to name.
+        evaluation: _,
+        fairness: _,
+        // Likewise. An analysis without noise, or with a term for each agency, needs review.
+        query,
+        // Leaves records out of training, by a column of `data`.
+        repair: _,
+        card,
+        // Bounded by the policy's minimum numbers of survivors and colluders.
+        secure_aggregation: _,
+        // These have their own approvals.
+        study: _,
+        project: _,
+        // Not part of a manifest.
+        open: _,
+    } = spec;
+    let (mut names, mut speaks) =
+        (false, agencies.iter().any(|agency| has_word(description, agency)));
+    if let Some(CardSpec { intended_use, limits, name_agencies }) = card {
+        // Recipients of the model read these texts as statements by its makers, which are the agencies.
+        speaks |= intended_use.is_some() || limits.is_some();
+        names = *name_agencies;
+    }
+    let is_new = !knows_network && model.family().custom_network().is_some();
+    let objections = [
+        (is_new, ReviewReason::Network),
+        (spec.may_reveal_targets(), ReviewReason::ExactTargets),
+        (spec.may_reveal_labels(), ReviewReason::ExactLabels),
+        (
+            query.as_ref().is_some_and(|query| query.is_exact_analysis()),
+            ReviewReason::ExactAnalysis,
+        ),
+        (
+            spec.analysis().is_some_and(|analysis| analysis.method().singles_out_agencies()),
+            ReviewReason::AgencyEffects,
+        ),
+        (spec.data.bounds_from == BoundsFrom::Table, ReviewReason::TableBounds),
+        (names, ReviewReason::AgencyNames),
+        (speaks, ReviewReason::FreeText),
+    ];
+    objections.into_iter().find_map(|(applies, objection)| applies.then_some(objection))
+}
+
+/// Returns whether a text contains a name as a whole word, ignoring case. Single-letter names never match, because they
+/// are ordinary words.
+fn has_word(text: &str, name: &str) -> bool {
+    if name.chars().nth(1).is_none() {
+        return false;
+    }
+    let (text, name) = (text.to_lowercase(), name.to_lowercase());
+    let is_boundary = |letter: Option<char>| letter.is_none_or(|letter| !letter.is_alphanumeric());
+    text.match_indices(&name).any(|(at, found)| {
+        let (before, behind) = text.split_at(at);
+        is_boundary(before.chars().next_back())
+            && is_boundary(behind.chars().nth(found.chars().count()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::groups;
+    use crate::fixtures::questions::QUESTION;
+
+    const GUIDE: &str = include_str!("../../../../docs/agency/approve.md");
+
+    #[test]
+    fn words_in_the_name_of_an_agency_are_read_by_somebody() {
+        for (text, expected) in [
+            ("Endorsed by NIH, va and doe.", true),
+            ("Private data.", false),
+            ("va", true),
+            ("\u{130} nva van VA2", false),
+            ("", false),
+        ] {
+            assert_eq!(has_word(text, "va"), expected, "{text}");
+        }
+        let mut spec = JobSpec::from_toml(&groups::job("")).unwrap();
+        assert!(find_review_reason(&spec, true).is_none());
+        (spec.agencies[0], spec.description) = ("nih".into(), "Approved by the NIH.".into());
+        assert_eq!(find_review_reason(&spec, true), Some(ReviewReason::FreeText));
+    }
+
+    #[test]
+    fn bounds_from_a_table_are_read_by_a_steward() {
+        let mut spec = JobSpec::from_toml(&groups::job("")).unwrap();
+        spec.data.bounds_from = BoundsFrom::Table;
+        assert_eq!(find_review_reason(&spec, true), Some(ReviewReason::TableBounds));
+    }
+
+    #[test]
+    fn the_guide_names_every_field_of_a_job() {
+        let more = "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
+        let trains = groups::job("") + more + "\n[card]\nlimits = \"none\"\n";
+        for job in [trains, QUESTION.to_owned()] {
+            let mut spec = JobSpec::from_toml(&job).unwrap();
+            (spec.study, spec.project) = (Some("77".repeat(32)), Some("cardio".to_owned()));
+            let fields = serde_json::to_value(&spec).unwrap();
+            for field in fields.as_object().unwrap().keys() {
+                assert!(GUIDE.contains(&format!("| `{field}` |")), "{field}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_analysis_without_noise_needs_a_reader() {
+        let mut spec = JobSpec::from_toml(QUESTION).unwrap();
+        let summary = r#"{"summary": {"characteristics": [{"number": {"column": "x", "min": 0.0, "max": 10.0}}]}}"#;
+        spec.query.as_mut().unwrap().analysis = Some(serde_json::from_str(summary).unwrap());
+        assert_eq!(find_review_reason(&spec, true), None);
+        spec.query.as_mut().unwrap().noise_multiplier = 0.0;
+        assert_eq!(find_review_reason(&spec, true), Some(ReviewReason::ExactAnalysis));
+    }
+}

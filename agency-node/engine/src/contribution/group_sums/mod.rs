@@ -1,0 +1,74 @@
+//! The summation that all rounds comparing groups share. It evaluates the model that would be released on each record,
+//! and each round defines a record's contribution.
+
+use tributary_training::{LastLayer, Rows, Trainer, TrainerError};
+
+use super::gradients::{UnitChunk, chunk_units};
+use super::repair::{Repair, is_positive};
+use super::{ContributionError, LocalSum, RoundInput};
+
+/// A record with the model's prediction.
+pub(super) struct PredictedRecord<'a> {
+    /// The record's group for each sensitive attribute.
+    pub(super) groups: &'a [u8],
+    pub(super) label: bool,
+    /// The inputs of the last layer, if the round needs them.
+    pub(super) inputs: &'a [f32],
+    /// The predicted probability.
+    pub(super) p: f64,
+    /// Whether a training sample would keep the record; [`Repair`] excludes some.
+    pub(super) is_kept: bool,
+}
+
+/// Sums over privacy units the contributions that `add` computes from their records.
+///
+/// A unit with several records contributes their mean, so it counts once. Clipping their sum instead would underweight
+/// people with a high predicted probability and bias every rate. `add` must itself keep a record within the release's
+/// norm: single-record units are not clipped, because the vector may be a thousand times longer than a record. Chunks
+/// of records are summed separately, as the rounding bound assumes.
+///
+/// # Errors
+/// From `predict`.
+pub(super) fn sum_units(
+    input: &mut RoundInput<'_>,
+    units: &[u32],
+    predict: impl Fn(&mut dyn Trainer, Rows<'_>) -> Result<LastLayer, TrainerError>,
+    add: impl Fn(&PredictedRecord<'_>, &mut [f64]),
+) -> Result<LocalSum, ContributionError> {
+    let RoundInput { operation, data, persons, state, job, .. } = *input;
+    let repair = job.and_then(|(job, _)| Repair::from_spec(job.spec()));
+    let zeros = vec![0.0; operation.vector_len as usize];
+    let (mut total, mut sum, mut unit_sum) = (zeros.clone(), zeros.clone(), zeros);
+    let mut features = Vec::new();
+    for UnitChunk { rows, lengths } in chunk_units(persons, units) {
+        data.features(&rows, &state.normalisation, &mut features);
+        let features = Rows::new(&features, data.input_width())?;
+        let predictions = predict(input.trainer, features)?;
+        let of_rows = rows.iter().zip(&predictions.probabilities).enumerate();
+        let mut records = of_rows.map(|(i, (row, p))| PredictedRecord {
+            groups: data.groups(*row),
+            label: is_positive(data, *row),
+            inputs: predictions.inputs_of(i),
+            p: f64::from(*p),
+            is_kept: repair.is_none_or(|repair| repair.keeps(data, *row, input.rng)),
+        });
+        sum.fill(0.0);
+        match lengths {
+            None => records.for_each(|record| add(&record, &mut sum)),
+            Some(lengths) => {
+                for length in lengths {
+                    unit_sum.fill(0.0);
+                    let of_unit = records.by_ref().take(length as usize);
+                    of_unit.for_each(|record| add(&record, &mut unit_sum));
+                    unit_sum.iter_mut().for_each(|value| *value /= f64::from(length.max(1)));
+                    tributary_dp::add_clipped(&unit_sum, operation.clip_norm(), &mut sum)?;
+                }
+            }
+        }
+        total.iter_mut().zip(&sum).for_each(|(total, value)| *total += value);
+    }
+    Ok(LocalSum { values: total, ..LocalSum::default() })
+}
+
+#[cfg(test)]
+mod tests;

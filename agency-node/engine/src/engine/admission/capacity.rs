@@ -1,0 +1,89 @@
+//! Checks the capacity for another training job: slots, memory, disk and budget.
+//!
+//! The blocking jobs will end, so the reply is *busy* and the aggregator retries. Only public numbers are used.
+
+use tributary_job::Job;
+use tributary_wire::session::RefusalCode;
+
+use super::deferral::Deferral;
+use crate::engine::Engine;
+use crate::policy::{Refusal, resources};
+
+/// Returns the name under which a blocking job is reported. A project's job is not named, because the waiting job's
+/// submitter may be outside the project.
+pub(crate) fn public_job_name(job: &Job) -> &str {
+    if job.spec().project.is_some() { "(of a project)" } else { &job.spec().name }
+}
+
+impl Engine {
+    /// Returns the maximum number of concurrent training jobs.
+    pub fn max_training_jobs(&self) -> u32 {
+        self.setup.policy.max_training_jobs
+    }
+
+    /// Refuses a training job if all slots are in use.
+    pub(crate) fn check_slots(&self, job: &Job) -> Result<(), Refusal> {
+        let active = &self.jobs.training;
+        if job.spec().is_query() || active.len() < self.max_training_jobs() as usize {
+            return Ok(());
+        }
+        Err(self.busy_refusal())
+    }
+
+    /// Refuses a training job if slots, memory or disk are insufficient. Each job counts with its peak needs, because
+    /// attempts may overlap.
+    pub(crate) fn check_capacity(&self, job: &Job) -> Result<(), Refusal> {
+        self.check_slots(job)?;
+        if job.spec().is_query() {
+            return Ok(());
+        }
+        let together = |mib: &dyn Fn(&Job) -> u64| {
+            let active = self.jobs.training.iter().map(|active| mib(&active.job));
+            active.fold(mib(job), u64::saturating_add)
+        };
+        let policy = &self.setup.policy;
+        for (resource, needed, limit) in [
+            (
+                "memory",
+                together(&|job| resources::peak_memory_mib(job, policy)),
+                policy.max_memory_mib,
+            ),
+            ("disk", together(&resources::disk_mib), policy.max_disk_mib),
+        ] {
+            if needed > limit {
+                let text = format!(
+                    "{needed} MiB of {resource} with the jobs in progress, at most {limit}"
+                );
+                return Err(Refusal::new(RefusalCode::Busy, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns a refusal that may be due to the budget of a dataset, study or project into *busy* while another training
+    /// job may hold a reservation there, since its unused part will be freed.
+    ///
+    /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share an
+    /// account nor the cause behind the code.
+    pub(crate) fn defer_if_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
+        let is_in_the_way = |active: &Job| match refusal.code {
+            RefusalCode::BudgetSpent => true,
+            RefusalCode::UnknownStudy => active.spec().study == job.spec().study,
+            RefusalCode::OutsideProject => active.spec().project == job.spec().project,
+            _ => false,
+        };
+        if job.spec().is_query()
+            || !self.jobs.training.iter().any(|active| is_in_the_way(&active.job))
+        {
+            return refusal;
+        }
+        let local = format!("{}. This is decided when the job in progress ends", refusal.local);
+        Deferral { local, ..self.busy_refusal().into() }
+    }
+
+    fn busy_refusal(&self) -> Refusal {
+        let active = self.jobs.training.iter();
+        let names: Vec<&str> = active.map(|active| public_job_name(&active.job)).collect();
+        Refusal::new(RefusalCode::Busy, format!("in job {}", names.join(" and ")))
+    }
+}

@@ -1,0 +1,111 @@
+//! Deduplicates and rate-limits audit events about offers, so that an aggregator cannot fill the disk by repeating
+//! them.
+
+use std::collections::BTreeMap;
+
+use super::deferral::Deferral;
+use crate::engine::Now;
+
+/// Maximum number of audit events about offers per hour.
+const MAX_EVENTS_PER_HOUR: u32 = 100;
+
+/// Maximum bytes per hour that jobs without any release may leave on disk. Such jobs cost no budget, and may be
+/// approved automatically or by a study. The limit allows more than a thousand typical jobs.
+pub(crate) const MAX_UNCHARGED_BYTES_PER_HOUR: usize = 16 << 20;
+
+/// Maximum number of offers that are remembered.
+const MAX_TRACKED_OFFERS: usize = 1000;
+
+/// The outcomes and rate limits of offers since the daemon started.
+#[derive(Debug, Default)]
+pub(crate) struct OfferLimiter {
+    /// The last logged outcome of each offer. `None` if it was only seen.
+    outcomes: BTreeMap<[u8; 32], Option<String>>,
+    hour: String,
+    logged: u32,
+    suppressed: u32,
+    /// Bytes of this hour's jobs that ended without having released anything.
+    uncharged_bytes: usize,
+}
+
+impl OfferLimiter {
+    /// Whether an offer is seen for the first time.
+    pub(crate) fn mark_seen(&mut self, job: [u8; 32]) -> bool {
+        if self.outcomes.len() >= MAX_TRACKED_OFFERS {
+            self.outcomes.clear();
+        }
+        let new = !self.outcomes.contains_key(&job);
+        self.outcomes.entry(job).or_default();
+        new
+    }
+
+    /// Returns whether this outcome differs from the last one logged for the offer.
+    fn is_new_outcome(&self, job: &[u8; 32], deferral: &Deferral) -> bool {
+        self.outcomes.get(job).and_then(Option::as_ref) != Some(&outcome(deferral))
+    }
+
+    /// Returns the text of an audit event if the outcome is new and the rate limit allows it. A suppressed outcome
+    /// still counts as new.
+    pub(crate) fn record_outcome(
+        &mut self,
+        now: &Now,
+        job: [u8; 32],
+        deferral: &Deferral,
+    ) -> Option<String> {
+        if !self.is_new_outcome(&job, deferral) || !self.admit_event(now) {
+            return None;
+        }
+        if self.outcomes.len() >= MAX_TRACKED_OFFERS {
+            self.outcomes.clear();
+        }
+        self.outcomes.insert(job, Some(outcome(deferral)));
+        Some(self.with_suppressed_count(&deferral.local))
+    }
+
+    /// Whether the hourly limit allows another audit event.
+    pub(crate) fn has_room(&mut self, now: &Now) -> bool {
+        self.begin_hour(now);
+        self.logged < MAX_EVENTS_PER_HOUR
+    }
+
+    /// Returns whether the rate limit allows an event, and counts it as written or suppressed.
+    pub(crate) fn admit_event(&mut self, now: &Now) -> bool {
+        let room = self.has_room(now);
+        self.logged += u32::from(room);
+        self.suppressed = self.suppressed.saturating_add(u32::from(!room));
+        room
+    }
+
+    /// Records the bytes left by a job that ended without any release.
+    pub(crate) fn record_uncharged_job(&mut self, now: &Now, bytes: usize) {
+        self.begin_hour(now);
+        self.uncharged_bytes = self.uncharged_bytes.saturating_add(bytes);
+    }
+
+    /// Whether the hourly limit allows another job.
+    pub(crate) fn may_accept_job(&mut self, now: &Now) -> bool {
+        self.begin_hour(now);
+        self.uncharged_bytes < MAX_UNCHARGED_BYTES_PER_HOUR
+    }
+
+    /// Counts from 0 if another hour has begun.
+    fn begin_hour(&mut self, now: &Now) {
+        // `2026-01-01T00`: the hour of an RFC 3339 time.
+        let hour = now.0.get(..13).unwrap_or_default();
+        if self.hour != hour {
+            (self.hour, self.logged, self.uncharged_bytes) = (hour.to_owned(), 0, 0);
+        }
+    }
+
+    /// Appends the number of events that were suppressed before this one.
+    fn with_suppressed_count(&mut self, text: &str) -> String {
+        match std::mem::take(&mut self.suppressed) {
+            0 => text.to_owned(),
+            n => format!("{text} (before it, {n} entries about offers were left out)"),
+        }
+    }
+}
+
+fn outcome(deferral: &Deferral) -> String {
+    format!("{}: {}", deferral.code, deferral.local)
+}

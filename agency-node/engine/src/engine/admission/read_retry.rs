@@ -1,0 +1,36 @@
+//! Retries for an offer whose dataset is briefly unreadable, for example while its file is replaced or its drive is
+//! offline. A refused job is never offered again, so the node retries a few times before refusing.
+
+use time::{Duration, OffsetDateTime};
+
+/// Pause after the first failure; each further one doubles it.
+const FIRST_RETRY_DELAY: Duration = Duration::seconds(5);
+
+/// Maximum retry delay. After that the job is refused, because the other agencies are waiting.
+const MAX_RETRY_DELAY: Duration = Duration::seconds(20);
+
+/// The schedule for retrying to read an offer's dataset.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadRetry {
+    pause: Duration,
+    /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
+    due: Option<OffsetDateTime>,
+}
+
+impl ReadRetry {
+    /// Returns the schedule after another failure, or `None` if the retries are exhausted.
+    pub(crate) fn after_failure(before: Option<Self>) -> Option<Self> {
+        let pause = before.map_or(FIRST_RETRY_DELAY, |before| before.pause + before.pause);
+        (pause <= MAX_RETRY_DELAY).then_some(Self { pause, due: None })
+    }
+
+    /// Returns a schedule that polls for a missing public file for as long as the job waits.
+    pub(crate) fn polling() -> Self {
+        Self { pause: FIRST_RETRY_DELAY, due: None }
+    }
+
+    /// Returns whether the next retry is due.
+    pub(crate) fn is_due(&mut self, now: Option<OffsetDateTime>) -> bool {
+        now.is_none_or(|now| now >= *self.due.get_or_insert(now + self.pause))
+    }
+}

@@ -1,0 +1,69 @@
+//! The jobs in progress at a node: several training jobs and one query.
+//!
+//! Each job has its own keys, state, records and reservation. The engine handles one frame at a time, so attempts of
+//! different jobs may interleave or overlap. This module is independent of the policy.
+
+use super::ActiveJob;
+
+/// The jobs that occupy this node's slots.
+#[derive(Default)]
+pub(super) struct JobSlots {
+    /// The training jobs, oldest first.
+    pub(super) training: Vec<ActiveJob>,
+    /// The current query. Others may be [postponed](crate::engine::admission::postponed).
+    pub(super) query: Option<Box<ActiveJob>>,
+    /// The training job of the aggregator's latest message.
+    latest: Option<[u8; 32]>,
+}
+
+impl JobSlots {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ActiveJob> {
+        self.training.iter().chain(self.query.as_deref())
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ActiveJob> {
+        self.training.iter_mut().chain(self.query.as_deref_mut())
+    }
+
+    pub(super) fn get(&self, hash: &[u8; 32]) -> Option<&ActiveJob> {
+        self.iter().find(|job| job.hash() == *hash)
+    }
+
+    pub(super) fn get_mut(&mut self, hash: &[u8; 32]) -> Option<&mut ActiveJob> {
+        self.iter_mut().find(|job| job.hash() == *hash)
+    }
+
+    /// Adds a job, and returns the query that it displaces, if any.
+    pub(super) fn add(&mut self, job: ActiveJob) -> Option<Box<ActiveJob>> {
+        if job.job.spec().is_query() {
+            return self.query.replace(Box::new(job));
+        }
+        self.latest = Some(job.hash());
+        self.training.push(job);
+        None
+    }
+
+    pub(super) fn remove(&mut self, hash: &[u8; 32]) {
+        self.training.retain(|job| job.hash() != *hash);
+        _ = self.query.take_if(|job| job.hash() == *hash);
+    }
+
+    /// Records that the aggregator sent a message for a job.
+    pub(super) fn mark_latest(&mut self, hash: &[u8; 32]) {
+        if self.training.iter().any(|job| job.hash() == *hash) {
+            self.latest = Some(*hash);
+        }
+    }
+
+    /// Returns the job that the hello frame names first. An aggregator that trains one job at a time ignores the
+    /// others, so this is the job of its latest message.
+    pub(super) fn first(&self) -> Option<&ActiveJob> {
+        let latest = self.latest.and_then(|hash| self.get(&hash));
+        latest.or(self.training.last()).or(self.query.as_deref())
+    }
+
+    /// Returns whether the hello frame has a field for this job's upload progress.
+    pub(super) fn can_resume(&self, job: &ActiveJob) -> bool {
+        !job.job.spec().is_query() || self.training.is_empty()
+    }
+}

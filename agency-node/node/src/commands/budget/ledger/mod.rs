@@ -1,0 +1,369 @@
+//! The `agency-node budget` operations that show, verify and repair the budget ledger.
+//!
+//! Most open the state without the rollback check, so that an outdated ledger can be inspected.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use tributary_ledger::{Entry, Head};
+use tributary_secagg::VerifyingKey;
+
+use crate::budget_ledger::{BudgetLedger, BudgetStatus};
+use crate::commands::support::io::{print_json, read_text};
+use crate::data_dir::DataDir;
+use crate::engine::StateChange;
+use crate::session::timestamp;
+use crate::state::halt;
+use crate::state::ledger_head::contains;
+use crate::state::storage::{Durable as _, Storage};
+
+/// The reason why jobs end when the ledger is repaired.
+const OLDER_STATE: (&str, &str) =
+    ("an older state was put back", "its keys belong to the lost state");
+
+/// Prints each dataset's spent, reserved and remaining budget, and the ledger's head.
+pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
+    let storage = dir.storage_unchecked().await?;
+    warn_if_outdated(&storage).await;
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let head = head_text(ledger.head());
+    if json {
+        return print_json(&as_json(&ledger, &head)?);
+    }
+    print_accounts(&ledger);
+    println!(
+        "budget ledger: {} entries, head {head}; keep a note of it off this machine",
+        ledger.head().length
+    );
+    Ok(())
+}
+
+/// Returns the status by dataset. The ledger's own data is under a key that is not a valid dataset name.
+fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Value> {
+    let shared = ledger.shared().keys();
+    let all: BTreeMap<&String, BudgetStatus> = ledger
+        .accounts()
+        .keys()
+        .chain(shared)
+        .filter_map(|name| Some((name, ledger.status(name)?)))
+        .collect();
+    let mut all = serde_json::to_value(all)?;
+    if let Some(map) = all.as_object_mut() {
+        for (name, status) in map.iter_mut() {
+            status["account"] = ledger.account_name(name).unwrap_or(name).into();
+        }
+        let about = serde_json::json!({ "entries": ledger.head().length, "head": head });
+        map.insert("_book".to_owned(), about);
+    }
+    Ok(all)
+}
+
+pub(crate) fn print_accounts(ledger: &BudgetLedger) {
+    for (name, account) in ledger.accounts() {
+        let s = account.status();
+        println!(
+            "{name}: epsilon {:.3} spent, {:.3} with reservations, of {} (delta {:e}, unit: one \
+             {}, add/remove; {} open jobs)",
+            s.spent,
+            s.committed,
+            s.limit,
+            s.delta,
+            s.unit,
+            account.open.len()
+        );
+        account_notes(ledger, name).iter().for_each(|line| println!("{line}"));
+    }
+}
+
+/// Returns additional notes about an account, one per line.
+pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
+    let Some(s) = ledger.status(name) else { return Vec::new() };
+    let mut lines = Vec::new();
+    if s.share > 0.0 {
+        lines.push(format!(
+            "{name}: {:.0} % of its privacy budget is used up; the first release adds the most epsilon, and each \
+             later one adds less",
+            (s.share * 100.0).max(1.0)
+        ));
+    }
+    if s.delta_share > 0.1 {
+        lines.push(format!(
+            "{name}: {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
+             lower limit makes room (`budget tighten`)",
+            s.delta_share * 100.0
+        ));
+    }
+    let sharing = ledger.shared().iter().filter(|(_, account)| *account == name);
+    lines.extend(sharing.map(|(other, _)| format!("{other}: shares the budget of {name}")));
+    if s.unprotected {
+        lines.push(format!("{name}: no bound: exact sums were released (mode none)"));
+    }
+    if s.written_off {
+        let lost = "entries of the budget ledger were lost; all of the budget counts as spent";
+        lines.push(format!("{name}: {lost}"));
+    }
+    lines
+}
+
+/// Lowers the limit of a dataset's account.
+pub(crate) async fn tighten(dir: &DataDir, dataset: &str, epsilon: f64) -> anyhow::Result<()> {
+    let storage = dir.storage().await?;
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let entry = ledger.tighten(dataset, epsilon, &timestamp(), &dir.identity()?)?;
+    storage.append_all(&[entry]).await?;
+    print_accounts(&ledger);
+    Ok(())
+}
+
+/// Adds the spending of another budget ledger of this agency.
+pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> anyhow::Result<()> {
+    let storage = dir.storage().await?;
+    let (own, lines) = (storage.ledger_entries().await?, read_lines(file)?);
+    let identity = dir.identity()?;
+    let key = key.map(VerifyingKey::from_hex).transpose()?;
+    check_lines(&lines, &key.unwrap_or_else(|| identity.verifying_key())).with_context(|| {
+        format!(
+            "{} is not a budget ledger signed by this key; --key names another one",
+            file.display()
+        )
+    })?;
+    let (mut ledger, counted) = (BudgetLedger::replay(&own)?, parse_entries(&lines)?);
+    let entries = ledger.absorb(&own, &counted, &timestamp(), &identity)?;
+    storage.append_all(&entries).await?;
+    match entries.len() {
+        0 => println!("all of its charges are already counted here"),
+        _ => print_accounts(&ledger),
+    }
+    resolve_halt(&storage, file, &counted).await
+}
+
+/// Lets a halted node connect again, if the absorbed ledger is the one that caused the halt.
+async fn resolve_halt(storage: &Storage, file: &Path, counted: &[Entry]) -> anyhow::Result<()> {
+    let halt = storage.halt().await?.filter(|halt| halt.why.is_some());
+    // This also applies if the other ledger has not caused a halt yet.
+    let is_settled = halt::resolve(storage, Some(counted)).await?;
+    let Some(halt) = halt else { return Ok(()) };
+    if is_settled {
+        println!("the node may connect again");
+        return Ok(());
+    }
+    println!(
+        "ATTENTION: the node still refuses to connect: the aggregator has seen a budget ledger with {} entries, and \
+         {} has {} or is a different ledger. Export it again from the newest copy",
+        halt.entries.unwrap_or_default(),
+        file.display(),
+        counted.len()
+    );
+    Ok(())
+}
+
+/// Prints the budget ledger as JSON lines.
+pub(crate) async fn export(dir: &DataDir) -> anyhow::Result<()> {
+    let storage = dir.storage_unchecked().await?;
+    warn_if_outdated(&storage).await;
+    storage.ledger_lines().await?.iter().for_each(|line| println!("{line}"));
+    Ok(())
+}
+
+/// Verifies the hash chain, signatures, totals and head file, and then any given export or head.
+pub(crate) async fn verify(
+    dir: &DataDir,
+    export: Option<&Path>,
+    head: Option<&str>,
+) -> anyhow::Result<()> {
+    let storage = dir.storage_unchecked().await?;
+    let lines = storage.ledger_lines().await?;
+    let found = check_lines(&lines, &dir.identity()?.verifying_key())?;
+    BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    storage.check_ledger_head().await?;
+    if let Some(head) = head {
+        let saved = Head::parse(head).context("--head: expected LENGTH:HASH")?;
+        ensure!(
+            contains(&storage.ledger_entries().await?, &saved),
+            "the budget ledger does not contain the head {head}"
+        );
+        println!("the head {head} is part of the budget ledger");
+    }
+    if let Some(path) = export {
+        let saved = read_lines(path)?;
+        if lines.len() < saved.len() || lines.iter().zip(&saved).any(|(a, b)| a != b) {
+            bail!("{} is not the beginning of this budget ledger", path.display());
+        }
+        println!("{} holds the first {} entries of the budget ledger", path.display(), saved.len());
+    }
+    println!("the budget ledger is valid: {} entries, head {}", found.length, found.hash);
+    Ok(())
+}
+
+/// Verifies an exported ledger against an agency's signing key, for an auditor without the data directory.
+pub(crate) fn audit(path: &Path, key: &str) -> anyhow::Result<()> {
+    let lines = read_lines(path)?;
+    let head = check_lines(&lines, &VerifyingKey::from_hex(key)?)?;
+    let ledger = BudgetLedger::replay(&parse_entries(&lines)?)?;
+    print_accounts(&ledger);
+    println!("{} is valid: {} entries, head {}", path.display(), head.length, head_text(&head));
+    Ok(())
+}
+
+/// Restores the ledger's missing entries from an export.
+pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<()> {
+    let storage = dir.storage_unchecked().await?;
+    let (lines, saved) = (storage.ledger_lines().await?, read_lines(path)?);
+    let entries = parse_entries(&saved)?;
+    check_lines(&saved, &dir.identity()?.verifying_key())?;
+    ensure!(
+        lines.len() <= saved.len() && lines.iter().zip(&saved).all(|(a, b)| a == b),
+        "{} does not extend this budget ledger; nothing was changed",
+        path.display()
+    );
+    if let Some(newest) = storage.ledger_head().read()?.filter(|head| !contains(&entries, head)) {
+        bail!(
+            "{} ends at entry {}, and the budget ledger had {}: a newer export is needed; nothing was changed",
+            path.display(),
+            entries.len(),
+            newest.length
+        );
+    }
+    // If the head file exists, the export is known to be complete.
+    let has_head = storage.ledger_head().read()?.is_some();
+    let mut ledger = BudgetLedger::replay(&entries)?;
+    let missing = entries.get(lines.len()..).unwrap_or_default();
+    storage.append_all(missing).await?;
+    end_jobs(dir, &storage, Some(&mut ledger), OLDER_STATE).await?;
+    if has_head {
+        // Close the jobs that began after this state was written, since it lacks the data to resume them.
+        let open = ledger.accounts().values().flat_map(|account| account.open.keys());
+        for job in open.cloned().collect::<Vec<String>>() {
+            if let Some(entry) = ledger.close(&job, &timestamp(), &dir.identity()?)? {
+                storage.append_all(&[entry]).await?;
+            }
+        }
+    }
+    storage.check_ledger_head().await?;
+    println!(
+        "{} entries were restored; the budget ledger has {}",
+        missing.len(),
+        ledger.head().length
+    );
+    resolve_halt(&storage, path, &entries).await?;
+    for name in ledger.accounts().keys().chain(ledger.shared().keys()) {
+        if !storage.datasets().await?.iter().any(|row| row.name == *name) {
+            println!(
+                "{name} is in the budget ledger but not registered here: add it again, on its old terms"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Writes off the lost entries by treating every budget as spent.
+pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
+    let storage = dir.storage_unchecked().await?;
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let own = ledger.head().clone();
+    let lost = storage.ledger_head().read()?.filter(|lost| lost.length > own.length);
+    let Some(lost) = lost.or(is_halted(&storage).await?.then_some(own)) else {
+        bail!(
+            "the budget ledger is not behind its head file, and the aggregator has seen no other: there is nothing to write off"
+        );
+    };
+    let entry = ledger.write_off(&lost, &timestamp(), &dir.identity()?)?;
+    storage.append_all(&[entry]).await?;
+    end_jobs(dir, &storage, Some(&mut ledger), OLDER_STATE).await?;
+    halt::resolve(&storage, None).await?;
+    println!(
+        "entries up to {} are written off; every budget in this ledger counts as spent. New records can be \
+         registered under new names",
+        head_text(&lost)
+    );
+    Ok(())
+}
+
+/// Returns whether the node refuses to connect because of another ledger.
+async fn is_halted(storage: &Storage) -> anyhow::Result<bool> {
+    Ok(storage.halt().await?.is_some_and(|halt| halt.why.is_some()))
+}
+
+/// Accepts the ledger as up to date although its head file is lost, or the aggregator reports a longer one.
+pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()> {
+    let storage = dir.storage_unchecked().await?;
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let (is_missing, halted) =
+        (storage.ledger_head().read()?.is_none(), is_halted(&storage).await?);
+    ensure!(
+        is_missing || halted,
+        "{} exists: a head can be accepted only if this file is missing",
+        storage.ledger_head().path().display()
+    );
+    let found = head_text(ledger.head());
+    ensure!(found == head, "the budget ledger's head is {found}; nothing was changed");
+    if is_missing {
+        storage.ledger_head().set(ledger.head())?;
+        println!("{} was written again", storage.ledger_head().path().display());
+    } else {
+        // Dismissing the aggregator's report does not waive the check of the head file.
+        storage.check_ledger_head().await?;
+    }
+    if halted {
+        halt::resolve_up_to(&storage, None, Some(ledger.head().length)).await?;
+        println!("you confirmed that this budget ledger is complete: the node may connect again");
+    }
+    Ok(())
+}
+
+/// Ends the jobs in progress, whose keys and rounds belong to a lost state. With a `ledger`, their unused reservations
+/// are freed. `cause` is stored with each job, and `why` is printed for the operator.
+pub(crate) async fn end_jobs(
+    dir: &DataDir,
+    storage: &Storage,
+    mut ledger: Option<&mut BudgetLedger>,
+    (cause, why): (&str, &str),
+) -> anyhow::Result<()> {
+    for job in storage.open_jobs().await? {
+        let hex = hex::encode(job.hash());
+        let entry = match &mut ledger {
+            Some(ledger) => ledger.close(&hex, &timestamp(), &dir.identity()?)?,
+            None => None,
+        };
+        let outcome = format!("ended because {cause}");
+        storage
+            .persist(&StateChange::Ended {
+                entry,
+                job: hex,
+                outcome,
+                keeps_tensors: job.keeps_tensors(),
+            })
+            .await?;
+        println!("the job in progress was ended here: {why}");
+    }
+    Ok(())
+}
+
+async fn warn_if_outdated(storage: &Storage) {
+    if let Err(error) = storage.check_ledger_head().await {
+        eprintln!("warning: {error}");
+    }
+}
+
+fn check_lines(lines: &[String], key: &VerifyingKey) -> anyhow::Result<Head> {
+    Ok(tributary_ledger::verify_lines(lines.join("\n").as_bytes(), &key.0, |_| {})?)
+}
+
+pub(crate) fn read_lines(path: &Path) -> anyhow::Result<Vec<String>> {
+    Ok(read_text(path)?.lines().map(str::to_owned).collect())
+}
+
+fn parse_entries(lines: &[String]) -> anyhow::Result<Vec<Entry>> {
+    let entry = |(i, line): (usize, &String)| {
+        serde_json::from_str(line).with_context(|| format!("line {} is not an entry", i + 1))
+    };
+    lines.iter().enumerate().map(entry).collect()
+}
+
+fn head_text(head: &Head) -> String {
+    format!("{}:{}", head.length, head.hash)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,305 @@
+//! Detects a file's format and its columns' formats when a dataset is registered or mapped, and stores them with the
+//! mapping.
+
+use std::path::Path;
+
+use tributary_data::mapping::Mapping;
+use tributary_data::records::Registration;
+use tributary_data::source::column_key;
+use tributary_data::source::survey::{Ambiguity, Findings};
+
+use super::card::key;
+use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
+use crate::data_dir::DataDir;
+use crate::datasets::records::{Kind, Records};
+use crate::state::storage::Source;
+
+/// The marker that precedes the detected settings in a mapping. It is stored and read back: never reword it.
+const DETECTED_MARKER: &str = "\n# Found in the file when it was registered.\n";
+
+/// Returns the format and the part of the mapping that the owner wrote.
+pub(super) fn owner_settings(source: &Source) -> (&str, &str) {
+    let mapping = source.mapping.as_deref().unwrap_or_default();
+    (&source.kind, mapping.split_once(DETECTED_MARKER).map_or(mapping, |(own, _)| own))
+}
+
+/// The unit that the budget of a dataset protects. A dataset without a budget is refused elsewhere.
+pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Result<ProtectedUnit> {
+    let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
+    Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
+}
+
+/// Maximum number of a folder's unusable files that are listed.
+const MAX_LISTED_FILES: usize = 20;
+
+/// Adds the detected format to the mapping and reports it. Returns how many rows were read, if that is known. Fails,
+/// with the lines to add to the mapping, if the file does not show its format clearly enough for a budget that protects
+/// this unit.
+pub(super) fn detect_format(
+    unit: ProtectedUnit,
+    path: &Path,
+    source: &mut Source,
+) -> anyhow::Result<Option<u64>> {
+    let kind = Kind::parse(&source.kind).map_err(anyhow::Error::msg)?;
+    let records = source.records(path).map_err(anyhow::Error::msg)?;
+    let mapping = source.mapping.clone().unwrap_or_default();
+    // Explicit settings take precedence.
+    let explicit = Mapping::parse(&mapping)?;
+    let Registration { stored: found, findings } = match unit {
+        ProtectedUnit::Person => records.register_for_persons()?,
+        _ => records.register()?,
+    };
+    if kind == Kind::Postgres {
+        let query = std::fs::read_to_string(path).unwrap_or_default();
+        cast_warning(&query).iter().for_each(|problem| println!("{problem}"));
+    }
+    if let Some(name) = found.split_once("[found.part]\n").and_then(|(_, rest)| rest.lines().next())
+    {
+        println!("the table is read from {name}");
+    }
+    let separator = findings.form.and_then(|form| form.delimiter);
+    match separator.map(char::from) {
+        None | Some(',') => {}
+        Some('\t') => println!("the cells are separated by tabs"),
+        Some(separator) => println!("the cells are separated by {separator:?}"),
+    }
+    for Ambiguity { column, problem, .. } in &findings.ambiguous {
+        println!(
+            "{column}: {problem}, under [written.{}] of a mapping, if a job needs this column",
+            key(column)
+        );
+    }
+    findings.outliers.iter().for_each(|(column, remark)| println!("{column}: {remark}"));
+    for column in findings.instants.iter().filter(|column| explicit.lacks_time_zone(column)) {
+        println!(
+            "{column}: hours and days of its timestamps are taken in UTC. If another time zone is meant, name it: \
+             timezone = \"America/New_York\" under [file] of the mapping (\"UTC\" confirms UTC)"
+        );
+    }
+    for column in &findings.long_numbers {
+        let problem = format!(
+            "{column}: whole numbers with more than 15 digits. Programs such as pandas round them all as soon as one is missing, \
+             and two people may become one: if these are identifiers, write the column as text"
+        );
+        let is_declared =
+            explicit.column_formats().keys().any(|name| column_key(name) == column_key(column));
+        if unit == ProtectedUnit::Person && !is_declared {
+            anyhow::bail!(
+                "{problem}. If they are not, add this line to the mapping:\n\n[written.{}]",
+                key(column)
+            );
+        }
+        println!("{problem}");
+    }
+    encoding_warning(&findings).iter().for_each(|problem| println!("{problem}"));
+    let whole = format!("{mapping}{DETECTED_MARKER}{found}");
+    // Only a CSV file has a separator.
+    if let Some(name) = separator.and_then(|_| unseparated_header(path, kind, &whole)) {
+        println!(
+            "the table has only one column, {name:?}. If something other than a comma, semicolon, tab or bar \
+             separates its cells, name it: delimiter = \" \" under [file] of the mapping. Fixed-width text needs \
+             --layout"
+        );
+    }
+    print_unusable_files(&findings.bad_files);
+    if found.is_empty() {
+        return Ok(findings.rows);
+    }
+    // An inline table such as `written = { ... }` takes no further sections.
+    if Mapping::parse(&whole).is_err() {
+        anyhow::bail!(
+            "the detected format cannot be added to the mapping. Write `written` and `found` as sections, such as \
+             [written.NAME], or add these settings yourself:\n{found}"
+        );
+    }
+    if !findings.written.is_empty() {
+        println!(
+            "some columns have unusual formats; the mapping reads them with these settings:\n{}",
+            findings.written_toml()
+        );
+    }
+    source.mapping = Some(whole);
+    Ok(findings.rows)
+}
+
+/// Returns a warning if a database query casts cells itself.
+fn cast_warning(query: &str) -> Option<&'static str> {
+    let query = query.to_lowercase();
+    (query.contains("::") || query.contains("cast(") || query.contains("cast (")).then_some(
+        "the query converts cells: where one cannot be converted, the query fails, the whole table cannot be read, \
+         and other parties learn that. Numbers and dates can remain text: the node parses each cell separately",
+    )
+}
+
+/// Returns a warning about rows whose text is not UTF-8.
+fn encoding_warning(findings: &Findings) -> Option<String> {
+    let (rows, line) = findings.non_utf8_rows?;
+    let remedy = match findings.is_dos_text {
+        true => {
+            "It appears to use an MS-DOS encoding, which is not supported: save the file as UTF-8"
+        }
+        false => {
+            "Save the file as UTF-8, or name its encoding: encoding = \"windows-1252\" under [file] of a mapping"
+        }
+    };
+    Some(match findings.rows == Some(rows) {
+        true => format!(
+            "EVERY row holds text that is not UTF-8: a job that reads such a column has no records. {remedy}"
+        ),
+        false => format!(
+            "{rows} rows, the first at line {line}, hold text that is not UTF-8: a job that reads it leaves them out. \
+             {remedy}"
+        ),
+    })
+}
+
+/// Returns the name of a table's only column if it looks like several unseparated ones. The mapping must include the
+/// detected format, so that a title line is not mistaken for a column.
+fn unseparated_header(path: &Path, kind: Kind, mapping: &str) -> Option<String> {
+    let records = Records::new(path.to_owned(), kind, Some(mapping)).ok()?;
+    match records.open().ok()?.names()?.as_slice() {
+        [name] if name.contains([' ', '"']) => Some(name.clone()),
+        _ => None,
+    }
+}
+
+/// Names files of a folder that no job can use.
+fn print_unusable_files(files: &[(String, &'static str)]) {
+    if files.is_empty() {
+        return;
+    }
+    println!("files that no job can use: {}. All others are used:", files.len());
+    files
+        .iter()
+        .take(MAX_LISTED_FILES)
+        .for_each(|(name, problem)| println!("  {name:?} {problem}"));
+    match files.len().saturating_sub(MAX_LISTED_FILES) {
+        0 => {}
+        more => println!("  and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_title_is_not_taken_for_a_table_of_one_column() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv");
+        for (text, expected) in
+            [("All weights\n\nx;y\n1;2\n", None), ("x y\n1 2\n", Some("x y".to_owned()))]
+        {
+            std::fs::write(&path, text).unwrap();
+            let mut source = Source::default();
+            detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
+            let mapping = source.mapping.unwrap();
+            assert_eq!(unseparated_header(&path, Kind::File, &mapping), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_query_that_may_fail_over_a_cell_is_named() {
+        assert!(
+            cast_warning("SELECT age::int FROM t").is_some()
+                && cast_warning("CAST(age AS int)").is_some()
+        );
+        assert_eq!(cast_warning("SELECT age FROM broadcasts"), None);
+    }
+
+    #[test]
+    fn text_that_cannot_be_read_is_named_with_the_remedy() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv");
+        let explicit = |table: &[u8], mapping: &str| {
+            std::fs::write(&path, table).unwrap();
+            let records = Records::new(path.clone(), Kind::File, Some(mapping)).unwrap();
+            encoding_warning(&records.survey().unwrap()).unwrap_or_default()
+        };
+        let windows = &b"x;y\nM\xfcller;1\nGro\xdf;2\n"[..];
+        let problem = explicit(windows, "");
+        assert!(problem.starts_with("EVERY row"), "{problem}");
+        assert!(problem.contains("encoding = \"windows-1252\" under [file]"), "{problem}");
+        assert_eq!(explicit(windows, "[file]\nencoding = \"windows-1252\""), "");
+        assert!(explicit(b"x;y\nM\xfcller;1\nMaier;2\n", "").starts_with("1 rows, the first at"));
+        let dos = explicit(b"x;y\nM\x81ller;1\nGro\xe1;2\n", "");
+        assert!(dos.contains("MS-DOS") && !dos.contains("windows-1252"), "{dos}");
+    }
+
+    #[test]
+    fn what_a_rule_says_about_its_column_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv");
+        std::fs::write(
+            &path,
+            "Amount;kg;born\n1.234;12,5;6/15/1960\n999;1,5;6/15/1960\n999;2;6/15/1960\n",
+        )
+        .unwrap();
+        let range = |mapping: &str| {
+            let mut source = Source { mapping: Some(mapping.to_owned()), ..Source::default() };
+            detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
+            let records = Records::new(path.clone(), Kind::File, source.mapping.as_deref());
+            let contents = records.unwrap().column_contents(&["value".to_owned()]);
+            contents.unwrap()[0].range.map(|(least, _)| least)
+        };
+        let of = |from: &str, rest: &str| format!("[columns.value]\nfrom = \"{from}\"\n{rest}");
+        assert_eq!(range(&of("amount", "")), Some(999.0), "thousands, as kg is written");
+        assert_eq!(range(&of("amount", "decimal = \".\"")), Some(1.234));
+        assert_eq!(range(&of("Amount", "decimal = \",\"")), Some(999.0));
+        // Dates that were found are those of the rule, too.
+        let year = "[columns.value]\nfrom = \"born\"\ndate = \"M/D/YYYY\"\nvalues = { \"1960-06-15\" = \"7\" }";
+        assert_eq!(range(year), Some(7.0));
+    }
+
+    #[test]
+    fn codes_for_missing_cells_say_nothing_about_numbers() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv");
+        std::fs::write(&path, format!("x;y\n1.234,5;1\n2,5;1\n{}", "entfällt;2\n".repeat(6)))
+            .unwrap();
+        let written = |mapping: &str| {
+            let mut source = Source { mapping: Some(mapping.to_owned()), ..Source::default() };
+            detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
+            let mapping = Mapping::parse(&source.mapping.unwrap()).unwrap();
+            mapping.column_formats().get("x").and_then(|written| written.decimal)
+        };
+        assert_eq!(written(""), None, "mostly text");
+        assert_eq!(written("missing = [\"entfällt\"]"), Some(','));
+        assert_eq!(written("[columns.x]\nmissing = [\"entfällt\"]"), Some(','));
+    }
+
+    #[test]
+    fn what_a_file_says_of_itself_is_kept_with_its_mapping() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t.csv");
+        let table = "Weights;;\n;;\nx;y;z\n1.234,5;6/15/1960;a\n2,5;3/4/2020;b\n7;6/16/1960;c\n";
+        std::fs::write(&path, table).unwrap();
+        let mut source = Source::default();
+        detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
+        let text = source.mapping.clone().unwrap();
+        assert!(
+            text.contains("lines_above = 2") && text.contains("quoting = \"standard\""),
+            "{text}"
+        );
+        let mapping = Mapping::parse(&text).unwrap();
+        assert_eq!(mapping.column_formats()["x"].decimal, Some(','));
+        assert_eq!(mapping.column_formats()["y"].date.as_deref(), Some("M/D/YYYY"));
+        assert_eq!(mapping.column_formats().len(), 2);
+        let records = Records::new(path.clone(), Kind::File, Some(&text)).unwrap();
+        assert_eq!(records.check().unwrap(), 3);
+        assert_eq!(owner_settings(&source), ("", ""));
+        // Formats are detected in the same way for JSON lines.
+        let lines = dir.path().join("t.jsonl");
+        let days = ["31/01/2024", "30/01/2024", "1/2/2024"];
+        std::fs::write(&lines, days.map(|day| format!("{{\"born\": \"{day}\"}}\n")).concat())
+            .unwrap();
+        let mut of_lines = Source::default();
+        assert_eq!(detect_format(ProtectedUnit::Record, &lines, &mut of_lines).unwrap(), Some(3));
+        let mapping = Mapping::parse(of_lines.mapping.as_deref().unwrap()).unwrap();
+        assert_eq!(mapping.column_formats()["born"].date.as_deref(), Some("D/M/YYYY"));
+        // A detected format is stored and does not change afterwards.
+        let kept = source.clone();
+        detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
+        assert_eq!(source, kept);
+    }
+}

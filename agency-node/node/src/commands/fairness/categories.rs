@@ -1,0 +1,159 @@
+//! Groups records into categories by their cells. Texts are used as they are, and numbers with many distinct values are
+//! grouped into bands.
+//!
+//! This module is independent of the model. Its memory per record does not grow with text length.
+
+use std::collections::HashMap;
+
+use tributary_data::source::{Number, Row};
+use tributary_job::spec::{GroupSpec, printable};
+
+/// Maximum number of distinct texts per column.
+const MAX_DISTINCT_TEXTS: usize = 1000;
+
+/// Maximum number of distinct numbers before bands are used.
+const MAX_DISTINCT_NUMBERS: usize = 12;
+
+/// Number of bands, each with about the same number of records.
+const BANDS: usize = 6;
+
+/// Maximum displayed length of a cell, in characters.
+const MAX_CELL_CHARS: usize = 60;
+
+/// A column while it is read.
+pub(super) struct Column {
+    name: String,
+    texts: HashMap<String, u32>,
+    /// Each record's text code, or `MAX_DISTINCT_TEXTS` for texts beyond the limit.
+    codes: Vec<u32>,
+    /// Each record's numeric value, or NaN if it has none.
+    numbers: Vec<f64>,
+    scratch: Vec<u8>,
+}
+
+/// The categories of a column.
+pub(super) struct ColumnCategories {
+    name: String,
+    names: Vec<String>,
+    /// Each record's category, as an index into `names`.
+    by_record: Vec<u32>,
+}
+
+impl Column {
+    /// Creates an empty column.
+    pub(super) fn new(name: &str) -> Self {
+        let (texts, codes, numbers) = (HashMap::new(), Vec::new(), Vec::new());
+        Self { name: display_text(name.trim()), texts, codes, numbers, scratch: Vec::new() }
+    }
+
+    /// Adds the cell at index `at` of the next record.
+    pub(super) fn push(&mut self, row: &Row, at: usize) {
+        self.numbers.push(match row.number(at) {
+            Number::Finite(number) => number,
+            Number::Missing | Number::Invalid => f64::NAN,
+        });
+        let text = display_text(&String::from_utf8_lossy(row.cell(at).text(&mut self.scratch)));
+        let next = self.texts.len();
+        let code = match self.texts.get(&text) {
+            Some(code) => *code,
+            None if next >= MAX_DISTINCT_TEXTS => MAX_DISTINCT_TEXTS as u32,
+            None => *self.texts.entry(text).or_insert(next as u32),
+        };
+        self.codes.push(code);
+    }
+
+    /// Returns the categories after all records have been added.
+    pub(super) fn finish(self) -> ColumnCategories {
+        let Self { name, texts, codes, numbers, .. } = self;
+        let finite = numbers.iter().filter(|number| number.is_finite()).count();
+        if texts.len() > MAX_DISTINCT_NUMBERS && 2 * finite > numbers.len() {
+            let bands = GroupSpec { column: name, values: Vec::new(), edges: edges(&numbers) };
+            let mut names = bands.names();
+            names.push("no number".to_owned());
+            let of_record =
+                numbers.iter().map(|number| bands.group_for_number(*number).into()).collect();
+            return ColumnCategories { name: bands.column, names, by_record: of_record };
+        }
+        let mut names = vec![String::new(); texts.len()];
+        for (text, code) in texts {
+            if let Some(name) = names.get_mut(code as usize) {
+                *name = if text.is_empty() { "missing".to_owned() } else { text };
+            }
+        }
+        names.resize(MAX_DISTINCT_TEXTS, String::new());
+        names.push("any other".to_owned());
+        ColumnCategories { name, names, by_record: codes }
+    }
+}
+
+impl ColumnCategories {
+    /// Returns a record's category.
+    pub(super) fn category(&self, record: u32) -> u32 {
+        self.by_record.get(record as usize).copied().unwrap_or_default()
+    }
+
+    /// Returns the column name followed by the category's name.
+    pub(super) fn label(&self, kind: u32) -> String {
+        let name = self.names.get(kind as usize).map_or("", String::as_str);
+        format!("{} {name}", self.name)
+    }
+}
+
+/// Truncates a text and removes unprintable characters, for a terminal.
+pub(super) fn display_text(text: &str) -> String {
+    printable(&text.chars().take(MAX_CELL_CHARS).collect::<String>())
+}
+
+/// Returns at least one band edge: approximate quantiles, rounded to two significant digits.
+fn edges(numbers: &[f64]) -> Vec<f64> {
+    let mut sorted: Vec<f64> =
+        numbers.iter().copied().filter(|number| number.is_finite()).collect();
+    sorted.sort_unstable_by(f64::total_cmp);
+    let at = |band: usize| sorted.get(band * sorted.len() / BANDS).copied().unwrap_or_default();
+    let round = |number: f64| format!("{number:.1e}").parse().unwrap_or(number);
+    let mut edges: Vec<f64> = (1..BANDS).map(|band| round(at(band))).collect();
+    edges.dedup();
+    edges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_cells(cells: impl IntoIterator<Item = String>) -> ColumnCategories {
+        let (mut column, mut row) = (Column::new("c"), Row::default());
+        for cell in cells {
+            row.start(1, 1);
+            row.set_text(0, cell.as_bytes());
+            column.push(&row, 0);
+        }
+        column.finish()
+    }
+
+    #[test]
+    fn few_texts_are_kinds_of_their_own_and_show_no_more_than_themselves() {
+        let kinds = of_cells(["a", "", "2017", "a", "\u{1b}[2J"].map(str::to_owned));
+        let words: Vec<String> = (0..5).map(|record| kinds.label(kinds.category(record))).collect();
+        assert_eq!(words, ["c a", "c missing", "c 2017", "c a", "c  [2J"]);
+        let many = of_cells((0..1100).map(|i| format!("code {i}")));
+        assert_eq!(many.label(many.category(999)), "c code 999");
+        assert_eq!(many.label(many.category(1050)), "c any other");
+    }
+
+    #[test]
+    fn many_numbers_are_in_bands_of_about_equal_size() {
+        let mut cells: Vec<String> = (0..600).map(|i| (i * i).to_string()).collect();
+        cells.push("soon".into());
+        let kinds = of_cells(cells);
+        let mut sizes = std::collections::BTreeMap::new();
+        (0..601).for_each(|record| *sizes.entry(kinds.category(record)).or_insert(0) += 1);
+        assert!(
+            sizes.len() == BANDS + 1 && sizes.values().all(|n| *n == 1 || (80..=120).contains(n))
+        );
+        assert_eq!(kinds.label(kinds.category(0)), "c < 10000");
+        assert_eq!(kinds.label(kinds.category(150)), "c 10000 to 40000");
+        assert_eq!(kinds.label(kinds.category(600)), "c no number");
+        assert_eq!(edges(&[-0.123, -0.123, 5.0]), [-0.12, 5.0]);
+        assert_eq!(edges(&[f64::NAN]), [0.0]);
+    }
+}

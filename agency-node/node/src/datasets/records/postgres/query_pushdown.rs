@@ -1,0 +1,162 @@
+//! Pushes a researcher's query down to PostgreSQL, using one connection and one snapshot for all its statements.
+
+use tributary_data::DataError;
+use tributary_data::query::pushdown::{CellType, Database, ResultShape, Selection};
+use tributary_data::source::{Row, Table as _};
+
+use super::Query;
+use super::command::without_terminator;
+use super::config::{Config, Questions};
+use super::reader::RowRequest;
+use super::statement::Source;
+use super::types::Type;
+
+/// Maximum number of a column's distinct values to look up, each with one index descent.
+const MAX_DISTINCT_VALUES: usize = 10_000;
+
+/// Maximum length of such a value, in bytes.
+const MAX_VALUE_BYTES: usize = 256;
+
+/// Steps of a plan that do not read a whole table to find a first row.
+const STREAMING_PLAN_NODES: [&str; 11] = [
+    "Index",
+    "Limit",
+    "Append",
+    "Merge Append",
+    "Nested Loop",
+    "Memoize",
+    "Result",
+    "Subquery Scan",
+    "Recursive Union",
+    "WorkTable Scan",
+    "CTE Scan",
+];
+
+/// An open connection that runs pushdown statements over the agency's query.
+pub(super) struct PushdownSession {
+    query: Query,
+    /// The agency's query as one command.
+    text: String,
+    selects: bool,
+}
+
+impl PushdownSession {
+    pub(super) fn open(config: Config) -> Result<Self, DataError> {
+        let text = without_terminator(config.query.trim()).to_owned();
+        let selects = config.questions == Some(Questions::Indexed);
+        let mut session = Self { query: Query::connect(config)?, text, selects };
+        // In other encodings a cell may not convert to UTF-8, and the error would reveal that its row matched.
+        let converts = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
+        session.selects = selects && session.is_true(converts.to_owned())?;
+        Ok(session)
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source { query: &self.text, types: &self.query.types }
+    }
+
+    /// Returns the first cell of each row of a statement, or `None` if the statement fails recoverably.
+    fn first_column(&mut self, statement: String) -> Result<Option<Vec<String>>, DataError> {
+        self.query.request(RowRequest::Statement(statement))?;
+        let (mut row, mut texts) = (Row::default(), Vec::new());
+        loop {
+            match self.query.next(&mut row) {
+                Ok(true) => texts.push(String::from_utf8_lossy(row.untrimmed_text(0)).into_owned()),
+                Ok(false) => return Ok(Some(texts)),
+                Err(_) if self.query.statement_failed => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn is_true(&mut self, statement: String) -> Result<bool, DataError> {
+        Ok(self.first_column(statement)?.is_some_and(|texts| texts == ["true"]))
+    }
+
+    /// Whether an index tells all texts of a column apart: under some collations `a` equals `A`.
+    fn equal_means_same(&mut self, column: usize) -> Result<bool, DataError> {
+        match self.query.types.get(column) {
+            Some(Type::Integer | Type::Date | Type::Plain) => Ok(true),
+            Some(Type::Text) => self.is_true(format!(
+                "SELECT (SELECT collisdeterministic FROM pg_catalog.pg_collation \
+                 WHERE oid = pg_collation_for(c{column})::regcollation) \
+                 FROM (SELECT 1) AS one LEFT JOIN {} ON false",
+                self.source().table()
+            )),
+            Some(Type::Other(oid)) => self
+                .is_true(format!("SELECT typtype = 'e' FROM pg_catalog.pg_type WHERE oid = {oid}")),
+            _ => Ok(false),
+        }
+    }
+}
+
+impl Database for PushdownSession {
+    fn columns(&self) -> Vec<(String, CellType)> {
+        let types = self.query.types.iter().map(|column_type| column_type.cell_type());
+        self.query.names.iter().cloned().zip(types).collect()
+    }
+
+    fn may_skip_rows(&self) -> bool {
+        self.selects
+    }
+
+    /// A loose index scan: from each value to the next larger one, until there is none.
+    fn distinct_values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError> {
+        if !self.equal_means_same(column)? {
+            return Ok(None);
+        }
+        let table = self.source().table();
+        let first =
+            |is| format!("(SELECT c{column} FROM {table} WHERE c{column} {is} ORDER BY 1 LIMIT 1)");
+        // A join, as EXPLAIN does not show a subquery there. The sign tells a blank text from the NULL at the end.
+        let statement = format!(
+            "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT larger.* \
+             FROM values_so_far AS so_far LEFT JOIN LATERAL {} AS larger ON true WHERE so_far.latest IS NOT NULL) \
+             SELECT '=' || left(latest::text, {MAX_VALUE_BYTES}) FROM values_so_far LIMIT {}",
+            first("IS NOT NULL"),
+            first("> so_far.latest"),
+            MAX_DISTINCT_VALUES + 1
+        );
+        let plan = self.first_column(format!("EXPLAIN (COSTS OFF) {statement}"))?;
+        if !plan.is_some_and(|plan| descends_an_index(&plan)) {
+            return Ok(None);
+        }
+        let Some(mut texts) = self.first_column(statement)? else { return Ok(None) };
+        if texts.pop().is_none_or(|end| !end.is_empty()) {
+            return Ok(None);
+        }
+        let whole = |text: &String| {
+            text.strip_prefix('=').filter(|text| text.len() < MAX_VALUE_BYTES).map(str::to_owned)
+        };
+        Ok(texts.iter().map(whole).collect())
+    }
+
+    fn begin(&mut self, selection: &Selection, wanted: &ResultShape) -> Result<(), DataError> {
+        let statement = self.source().statement(selection, wanted);
+        self.query.request(match wanted {
+            ResultShape::Rows(_) => RowRequest::Cursor(statement),
+            ResultShape::Groups { .. } => RowRequest::Statement(statement),
+        })
+    }
+
+    fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
+        self.query.next(row).inspect_err(|error| {
+            if self.query.statement_failed {
+                tracing::warn!("{error}; all rows are read for this query instead");
+            }
+        })
+    }
+
+    fn is_request_aborted(&self) -> bool {
+        self.query.statement_failed
+    }
+}
+
+/// Whether a plan finds each next value in an index, among rows that are the same each time.
+fn descends_an_index(plan: &[String]) -> bool {
+    let mut lines = plan.iter().map(|line| line.trim_start());
+    let mut steps = lines.clone().filter_map(|line| line.strip_prefix("->"));
+    steps.all(|step| STREAMING_PLAN_NODES.iter().any(|known| step.trim_start().starts_with(known)))
+        && !lines.clone().any(|line| line.contains("random("))
+        && lines.any(|line| line.starts_with("Index Cond:") && line.contains("so_far.latest"))
+}

@@ -1,0 +1,73 @@
+//! `/record`: the latest audit events and the result of verifying the audit log.
+
+use axum::Extension;
+use maud::{Markup, html};
+use tributary_ledger::Entry;
+use tributary_render::{Table, Text};
+
+use super::{PageResult, VisitContext, run_blocking};
+use crate::desk::gate::refused;
+use crate::desk::{Desk, PageContent};
+use crate::state::audit::{Event, VerifiedAuditLog};
+use crate::state::storage::Storage;
+
+/// Number of latest entries that are shown.
+const MAX_SHOWN_EVENTS: u32 = 100;
+
+/// Renders the page.
+pub async fn page(Extension(visit): VisitContext) -> PageResult {
+    run_blocking(async {
+        let storage = visit.storage().await?;
+        let lines = storage.audit_tail(MAX_SHOWN_EVENTS).await.map_err(refused)?;
+        let table = Table::new_text("Newest entries of the audit log", ["at", "what"]);
+        let table = table.rows(lines.iter().rev().map(|line| row(line)));
+        let checked = check(&visit.desk, &storage).await;
+        let main = html! {
+            section { h2 { "Verification" } (verdict(checked)) }
+            section {
+                h2 { "What was done" }
+                @if lines.is_empty() {
+                    p { "Nothing yet." }
+                } @else {
+                    (table)
+                    p.note { "The newest " (MAX_SHOWN_EVENTS) " at most: " code { "agency-node audit export" } " prints all." }
+                }
+            }
+        };
+        Ok(PageContent::new("Record", main))
+    })
+}
+
+/// Verifies the log as `agency-node audit verify` does.
+async fn check(desk: &Desk, storage: &Storage) -> anyhow::Result<VerifiedAuditLog> {
+    storage.check_audit().await?;
+    let key = desk.dir.identity()?.verifying_key();
+    desk.audit_verifier.lock().await.update(storage, &key).await
+}
+
+fn verdict(checked: anyhow::Result<VerifiedAuditLog>) -> Markup {
+    match checked {
+        Ok(VerifiedAuditLog { head, gaps }) => html! {
+            p {
+                "The audit log is valid: " (head.length) " entries, each with this node's signature, and none is missing at the end. "
+                "Its head is " code.hash { (head.length) ":" (head.hash) } ": keep a note of it off this machine."
+            }
+            @if gaps > 0 {
+                p.problem { "The log reports " (gaps) " times that earlier entries were lost." }
+            }
+        },
+        Err(problem) => {
+            html! { p.problem { "The audit log is not valid: " (format!("{problem:#}")) } }
+        }
+    }
+}
+
+fn row(line: &str) -> [Text; 2] {
+    let Ok(entry) = serde_json::from_str::<Entry>(line) else {
+        return [Text::default(), Text::strong("an entry that cannot be read")];
+    };
+    // Newer software may write kinds that this one does not know.
+    let event = Event::from_body(&entry.body);
+    let words = event.map_or_else(|_| entry.kind.clone(), |event| event.describe());
+    [Text::from(entry.at), Text::from(words)]
+}

@@ -1,0 +1,24 @@
+//! The card of a dataset as others see it in the catalogue.
+
+use maud::{Markup, html};
+use tributary_job::catalogue::{ColumnCard, DatasetCard};
+use tributary_render::{Table, facts};
+use tributary_value::number::format_thousands;
+
+/// Renders a card with its title.
+pub fn render_card(card: &DatasetCard) -> Markup {
+    let own = &card.facts;
+    let mut fields = card.display_fields();
+    fields.insert(0, ("title", card.title.clone()));
+    fields.push(("records", format!("{} declared", format_thousands(own.records))));
+    fields.push(("card", format!("version {} of {}", own.version, own.date)));
+    let row = |(name, column): (&String, &ColumnCard)| {
+        [name.clone(), column.range(), column.about.clone()]
+    };
+    let table = Table::new_text("Columns of the dataset", ["column", "range", "about"]);
+    let table = table.rows(card.columns.iter().map(row));
+    html! {
+        (facts(&fields))
+        @if !table.rows.is_empty() { h3 { "Columns" } (table) }
+    }
+}

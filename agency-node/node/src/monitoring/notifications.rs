@@ -1,0 +1,118 @@
+//! Sends notifications about audit events to the `[[follow]]` targets, and writes an audit event when the certificate
+//! is about to expire.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use tokio::task::JoinSet;
+use tributary_daemon::notifications::{self, FollowMetrics, Follower, Sender, Target};
+use tributary_transport::pki::certificate::{leaf_from_pem, utc, validity};
+
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::monitoring::metrics::CHAIN;
+use crate::state::audit::{Event, notification_kinds};
+use crate::state::clock::Clock;
+use crate::state::storage::{Change, Storage};
+
+/// Interval between certificate checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Handle of the notification tasks. Dropping it stops them.
+#[derive(Debug)]
+pub(crate) struct NotificationTasks {
+    _follower: Follower,
+    _certificate: JoinSet<()>,
+}
+
+impl NotificationTasks {
+    /// Starts the tasks, beginning with the events that an earlier daemon left unsent.
+    pub(crate) async fn start(
+        dir: &DataDir,
+        config: &Config,
+        storage: &Storage,
+        metrics: &FollowMetrics,
+    ) -> anyhow::Result<Self> {
+        let (targets, sender) = (targets(dir, config)?, sender(config));
+        let follower = Follower::start(storage.clone(), targets, &sender, metrics).await?;
+        let mut certificate = JoinSet::new();
+        certificate.spawn(watch_certificate(dir.clone(), config.clone(), storage.clone()));
+        Ok(Self { _follower: follower, _certificate: certificate })
+    }
+}
+
+/// Returns the configured notification targets.
+pub(crate) fn targets(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Target>> {
+    Target::parse_all(&config.follow, &notification_kinds::KINDS, dir.path())
+        .map_err(anyhow::Error::msg)
+}
+
+/// Returns the sender name for this node's notifications.
+pub(crate) fn sender(config: &Config) -> Sender {
+    Sender { program: "tributary-node", name: config.agency.clone() }
+}
+
+async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
+    let mut noted = None;
+    loop {
+        let ends = upcoming_expiry(&dir, &config, SystemTime::now());
+        if let Some(ends) = ends.filter(|ends| noted.as_ref() != Some(ends)) {
+            match audit_expiry(&storage, &ends).await {
+                Ok(()) => noted = Some(ends),
+                Err(error) => tracing::warn!("the certificate expires at {ends}: {error:#}"),
+            }
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Returns the certificate's expiry time if it is near. The connection code reports an unreadable certificate.
+pub(crate) fn upcoming_expiry(dir: &DataDir, config: &Config, now: SystemTime) -> Option<String> {
+    let chain = config.tls.as_ref().map_or(Path::new(CHAIN), |own| own.certificate.as_path());
+    let leaf = leaf_from_pem(&std::fs::read_to_string(dir.path().join(chain)).ok()?).ok()?;
+    let valid = validity(&leaf).ok()?;
+    notifications::expires_soon(valid.not_before, valid.not_after, now)
+        .then(|| utc(valid.not_after))
+}
+
+/// Writes the expiry event once per certificate, even across restarts.
+async fn audit_expiry(storage: &Storage, ends: &str) -> anyhow::Result<()> {
+    let marker = format!("\"ends\":\"{ends}\"");
+    if storage.audit_lines_with(&[marker.as_str()]).await?.is_empty() {
+        let now = Clock::new(storage.highest_time().await?.as_deref()).now();
+        let event = Event::CertificateEnds { ends: ends.to_owned() };
+        storage.record(&now.0, &event, Change::None).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use tributary_daemon::notifications::Source as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_end_of_a_certificate_is_noted_once_and_places_outlast_a_restart() {
+        let (_root, dir) = crate::fixtures::enrolled_data_dir();
+        let storage = dir.storage().await.unwrap();
+        let before = storage.length().await.unwrap();
+        for ends in ["2027-01-01T00:00:00Z", "2027-01-01T00:00:00Z", "2027-02-01T00:00:00Z"] {
+            audit_expiry(&storage, ends).await.unwrap();
+        }
+        let lines = storage.lines(before, 10).await.unwrap();
+        let told = notification_kinds::classify(&serde_json::from_str(&lines[0]).unwrap());
+        assert_eq!((lines.len(), told.kind), (2, Some("certificate-ends")));
+        let all = storage.audit_lines().await.unwrap();
+        crate::state::audit::verify_log(&all, &dir.identity().unwrap().verifying_key(), None)
+            .unwrap();
+        for (name, place) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {
+            storage.save_cursor(name, place).await.unwrap();
+        }
+        storage.close().await;
+        let places = dir.storage().await.unwrap().cursors().await.unwrap();
+        assert_eq!(places, BTreeMap::from([("a".to_owned(), 2)]));
+    }
+}

@@ -1,0 +1,88 @@
+//! Maps audit events to the notification kinds of `[[follow]] only`.
+
+use tributary_daemon::notifications::EventSummary;
+use tributary_engine::audit::Event;
+use tributary_ledger::Entry;
+use tributary_wire::reasons::released;
+use tributary_wire::session::JobOutcome;
+
+/// The kinds of notification that a node sends.
+pub const KINDS: [&str; 11] = [
+    "waits",
+    "refused",
+    "ended",
+    "failed",
+    "cancelled",
+    "study-approved",
+    "study-declined",
+    "revoked",
+    "withdrawn",
+    "certificate-ends",
+    "record-gap",
+];
+
+/// Returns an entry's notification kind and text.
+pub fn classify(entry: &Entry) -> EventSummary {
+    match Event::from_body(&entry.body) {
+        Ok(event) => EventSummary { kind: kind(&event), text: event.describe() },
+        Err(_) => EventSummary { kind: None, text: entry.kind.clone() },
+    }
+}
+
+fn kind(event: &Event) -> Option<&'static str> {
+    Some(match event {
+        Event::StudyOffered { excluded_by_terms: true, .. } => return None,
+        Event::RequestOpened { .. } | Event::StudyOffered { .. } | Event::JobPaused { .. } => {
+            "waits"
+        }
+        Event::JobRefused { .. } => "refused",
+        Event::JobEnded { outcome, .. } => match released::parse_outcome(outcome) {
+            Some(JobOutcome::Completed) => "ended",
+            Some(JobOutcome::Cancelled) => "cancelled",
+            _ => "failed",
+        },
+        Event::StudyApproved { .. } => "study-approved",
+        Event::StudyDenied { .. } => "study-declined",
+        Event::Revoked { .. } | Event::StudyRevoked { .. } => "revoked",
+        Event::DatasetWithdrawn { .. } => "withdrawn",
+        Event::CertificateEnds { .. } => "certificate-ends",
+        Event::RecordGap { .. } => "record-gap",
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_study_that_the_terms_exclude_waits_for_no_steward() {
+        for (excluded_by_terms, expected) in [(false, Some("waits")), (true, None)] {
+            let study = tributary_engine::audit::event::Study {
+                hash: "ab".into(),
+                title: "Delays".into(),
+                by: "researcher/ada".into(),
+                dataset: "flights".into(),
+                epsilon: 1.0,
+                until: "2999-01-01".into(),
+            };
+            let event =
+                Event::StudyOffered { study, aggregator_key: String::new(), excluded_by_terms };
+            assert_eq!(kind(&event), expected);
+        }
+    }
+
+    #[test]
+    fn an_end_is_of_the_kind_that_this_node_has_found() {
+        for (outcome, expected) in [
+            ("completed: ", "ended"),
+            ("cancelled: completed", "cancelled"),
+            ("stopped: completed: all is well", "failed"),
+            ("stopped, and not completed as the aggregator says: no certificate", "failed"),
+            ("the node restarted while it ran", "failed"),
+        ] {
+            let found = kind(&Event::JobEnded { job: "ab".into(), outcome: outcome.into() });
+            assert!(found == Some(expected) && KINDS.contains(&expected), "{outcome}");
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Stores the budget ledger's head in a separate file, to detect a rolled-back database.
+//!
+//! A hash chain reveals modified, missing and reordered entries, but a truncated chain is still consistent. The head is
+//! therefore also written to `book.head`, after every entry and before anything that depends on it is sent. It only
+//! moves forward. Neither check detects a restore of the whole directory. For that case the aggregator reports the last
+//! head that it saw ([`halt`](crate::state::halt)), and the operator stores heads off the machine
+//! (`agency-node budget show`).
+//!
+//! This module is independent of the database and of budget accounting.
+
+use std::path::{Path, PathBuf};
+
+use tributary_files::Flush;
+use tributary_ledger::{Entry, Head};
+
+/// The file's name in a node's data directory.
+pub const FILE: &str = "book.head";
+
+/// First line of the file. It is stored and read back: never reword it.
+const TITLE: &str = "tributary budget book head, version 1";
+
+/// The file that holds the budget ledger's head.
+#[derive(Debug, Clone)]
+pub struct LedgerHeadFile {
+    path: PathBuf,
+}
+
+/// A mismatch between the head file and the database.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LedgerHeadError {
+    /// Entries are missing at the end.
+    #[error(
+        "the budget ledger has {found} entries, {path} says that it had {}: newer charges are missing (an older \
+         database was restored, or it was truncated), and nothing will be released. Restore the newest {database}, \
+         or recover the ledger from its newest export with `agency-node budget recover --export FILE`; only if those \
+         entries are permanently lost, write off the budgets with `agency-node budget recover --write-off`",
+        head.length,
+        path = path.display(),
+        database = crate::state::schema::FILE
+    )]
+    Behind {
+        /// The file.
+        path: PathBuf,
+        /// The head in the file.
+        head: Head,
+        /// Entries in the database.
+        found: u64,
+    },
+    /// The ledger has a different history.
+    #[error(
+        "entry {} of the budget ledger is not the one that {path} names ({}): this is another ledger, or it was \
+         rewritten. Nothing will be released until the right {database} and {path} are restored together. If that \
+         file is lost and the ledger is known to be the newest, move the other one away and accept the ledger with \
+         `agency-node budget recover --accept-head LENGTH:HASH`",
+        head.length.saturating_sub(1),
+        head.hash,
+        path = path.display(),
+        database = crate::state::schema::FILE
+    )]
+    Forked {
+        /// The file.
+        path: PathBuf,
+        /// The head in the file.
+        head: Head,
+    },
+    /// The file is gone.
+    #[error(
+        "{path} is missing, and without it the node cannot tell whether the budget ledger is the newest: restore the \
+         file. If it is lost, compare `agency-node budget show` with a head or an export that was kept off this \
+         machine, and if the ledger is the newest, accept it with `agency-node budget recover --accept-head \
+         LENGTH:HASH`",
+        path = path.display()
+    )]
+    Missing {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The file is not a head.
+    #[error(
+        "{path} is not readable as the head of a budget ledger; treat it as lost: move it away and start again",
+        path = path.display()
+    )]
+    Malformed {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A file system error.
+    #[error(
+        "state database, the budget ledger's head: {0}; nothing was sent that is not recorded. Free disk space or \
+         fix the permissions: a running node then resumes automatically"
+    )]
+    File(#[from] tributary_files::FileError),
+}
+
+impl LedgerHeadFile {
+    /// The file in a data directory.
+    pub fn in_dir(dir: &Path) -> Self {
+        Self { path: dir.join(FILE) }
+    }
+
+    /// Returns the file's path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads the head. Returns `None` if the file does not exist.
+    ///
+    /// # Errors
+    /// If it cannot be read or is not a head.
+    pub fn read(&self) -> Result<Option<Head>, LedgerHeadError> {
+        if !self.path.exists() {
+            return Ok(None);
+        }
+        let text = tributary_files::read_marker(&self.path)?;
+        let malformed = || LedgerHeadError::Malformed { path: self.path.clone() };
+        parse(&text).map(Some).ok_or_else(malformed)
+    }
+
+    /// Advances the stored head.
+    ///
+    /// # Errors
+    /// [`LedgerHeadError::Behind`] if the stored head is already later, or a file system error.
+    pub fn advance(&self, head: &Head, flush: Flush) -> Result<(), LedgerHeadError> {
+        if let Some(newest) = self.read()?.filter(|newest| newest.length > head.length) {
+            let path = self.path.clone();
+            return Err(LedgerHeadError::Behind { path, head: newest, found: head.length });
+        }
+        self.write(head, flush)
+    }
+
+    /// Sets the head unconditionally, on an operator's decision.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn set(&self, head: &Head) -> Result<(), LedgerHeadError> {
+        self.write(head, Flush::Now)
+    }
+
+    fn write(&self, head: &Head, flush: Flush) -> Result<(), LedgerHeadError> {
+        let text = format!("{TITLE}\n{}:{}\n", head.length, head.hash);
+        Ok(tributary_files::write_marker(&self.path, text.as_bytes(), flush)?)
+    }
+
+    /// Checks that a ledger is up to date. `head` is the file's content, read before the ledger because a daemon may be
+    /// appending. `since` is the first entry whose head was written to the file, or `None` if there is none.
+    ///
+    /// The ledger may be longer than the file says, after a crash between the two writes. Nothing that depends on such
+    /// an entry has been sent.
+    ///
+    /// # Errors
+    /// Describes the mismatch and its remedy.
+    pub fn check(
+        &self,
+        head: Option<Head>,
+        ledger: &[Entry],
+        since: Option<u64>,
+    ) -> Result<(), LedgerHeadError> {
+        let (path, found) = (self.path.clone(), ledger.len() as u64);
+        let Some(head) = head else {
+            // The file may also be missing after a crash between the first such entry and its write.
+            let crashed = |since: u64| found <= since.saturating_add(1);
+            return match since {
+                Some(since) if !crashed(since) => Err(LedgerHeadError::Missing { path }),
+                _ => Ok(()),
+            };
+        };
+        if found < head.length {
+            return Err(LedgerHeadError::Behind { path, head, found });
+        }
+        if contains(ledger, &head) { Ok(()) } else { Err(LedgerHeadError::Forked { path, head }) }
+    }
+}
+
+/// The head after an entry.
+pub fn head_after(entry: &Entry) -> Head {
+    Head { length: entry.sequence + 1, hash: entry.hash.clone() }
+}
+
+/// Returns whether a ledger has ever had this head.
+pub fn contains(ledger: &[Entry], head: &Head) -> bool {
+    match usize::try_from(head.length).ok().and_then(|length| length.checked_sub(1)) {
+        Some(at) => ledger.get(at).is_some_and(|entry| head_after(entry) == *head),
+        None => *head == Head::default(),
+    }
+}
+
+fn parse(text: &str) -> Option<Head> {
+    let mut lines = text.lines();
+    let title = lines.next()?;
+    let head = Head::parse(lines.next()?)?;
+    (title == TITLE && lines.next().is_none()).then_some(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tributary_ledger::Chain;
+
+    fn book(n: u64, start: &str) -> Vec<Entry> {
+        let mut chain = Chain::new();
+        let body = |i| serde_json::json!({ "i": i, "start": start });
+        (0..n).map(|i| chain.append("t", "k", body(i), |_| [0; 64]).unwrap()).collect()
+    }
+
+    #[test]
+    fn a_cut_or_older_book_is_behind_and_says_what_to_do() {
+        let dir = tempfile::tempdir().unwrap();
+        let anchor = LedgerHeadFile::in_dir(dir.path());
+        let entries = book(4, "a");
+        anchor.advance(&head_after(&entries[2]), Flush::Now).unwrap();
+        let check = |ledger: &[Entry]| anchor.check(anchor.read().unwrap(), ledger, Some(0));
+        check(&entries).unwrap();
+        check(&entries[..3]).unwrap();
+        for shorter in 0..3 {
+            let error = check(&entries[..shorter]).unwrap_err();
+            assert!(matches!(error, LedgerHeadError::Behind { .. }), "{error}");
+            let text = error.to_string();
+            assert!(text.contains("says that it had 3"), "{text}");
+            assert!(text.contains("budget recover --export"), "{text}");
+        }
+        let other = check(&book(4, "b")).unwrap_err();
+        assert!(matches!(other, LedgerHeadError::Forked { .. }), "{other}");
+    }
+
+    #[test]
+    fn it_only_moves_forward() {
+        let dir = tempfile::tempdir().unwrap();
+        let anchor = LedgerHeadFile::in_dir(dir.path());
+        let entries = book(3, "a");
+        anchor.advance(&head_after(&entries[1]), Flush::Now).unwrap();
+        anchor.advance(&head_after(&entries[1]), Flush::Now).unwrap();
+        let back = anchor.advance(&head_after(&entries[0]), Flush::Now).unwrap_err();
+        assert!(matches!(back, LedgerHeadError::Behind { found: 1, .. }), "{back}");
+        assert_eq!(anchor.read().unwrap(), Some(head_after(&entries[1])));
+    }
+
+    #[test]
+    fn a_missing_or_unreadable_file_is_no_permission() {
+        let dir = tempfile::tempdir().unwrap();
+        let anchor = LedgerHeadFile::in_dir(dir.path());
+        let entries = book(3, "a");
+        // Never written, or a crash before it was written for the first time.
+        assert_eq!(anchor.read().unwrap(), None);
+        anchor.check(None, &entries, None).unwrap();
+        anchor.check(None, &entries, Some(2)).unwrap();
+        let missing = anchor.check(None, &entries, Some(1)).unwrap_err().to_string();
+        assert!(missing.contains("budget recover --accept-head"), "{missing}");
+        for text in ["", "3:00\n", &format!("{TITLE}\n3:{}\nmore\n", "0".repeat(64))] {
+            std::fs::write(anchor.path(), text).unwrap();
+            let error = anchor.read().unwrap_err();
+            assert!(matches!(error, LedgerHeadError::Malformed { .. }), "{error}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Stores the budget ledger's entries in the database, and updates the head file after each.
+
+use sqlx::sqlite::SqliteConnection;
+use tributary_files::Flush;
+use tributary_ledger::Entry;
+
+use super::{Storage, StorageError, to_sql_integer};
+use crate::state::ledger_head::{self, LedgerHeadFile};
+
+impl Storage {
+    /// Checks the budget ledger against its head file.
+    ///
+    /// # Errors
+    /// [`StorageError::LedgerHead`] says what to do.
+    pub async fn check_ledger_head(&self) -> Result<(), StorageError> {
+        let head = self.ledger_head.read()?;
+        let select = sqlx::query_scalar("SELECT since FROM anchor");
+        let since: Option<i64> = select.fetch_optional(&self.pool).await?;
+        let since = since.map(u64::try_from).transpose();
+        let since = since.map_err(|_| StorageError::Corrupt("anchor".into()))?;
+        Ok(self.ledger_head.check(head, &self.ledger_entries().await?, since)?)
+    }
+
+    /// Returns the budget ledger's head file.
+    pub fn ledger_head(&self) -> &LedgerHeadFile {
+        &self.ledger_head
+    }
+
+    /// Advances the head file. Call this after the commit, and before anything that depends on the entry.
+    pub(super) fn advance_head(
+        &self,
+        entry: Option<&Entry>,
+        flush: Flush,
+    ) -> Result<(), StorageError> {
+        match entry {
+            Some(entry) => Ok(self.ledger_head.advance(&ledger_head::head_after(entry), flush)?),
+            None => Ok(()),
+        }
+    }
+
+    /// Appends entries atomically and sets the head file to the last one. Commands use this to change or repair the
+    /// ledger.
+    ///
+    /// # Errors
+    /// From the database or the file system.
+    pub async fn append_all(&self, entries: &[Entry]) -> Result<(), StorageError> {
+        let mut transaction = self.pool.begin().await?;
+        for entry in entries {
+            insert_entry(&mut transaction, entry).await?;
+        }
+        transaction.commit().await?;
+        match entries.last() {
+            Some(last) => Ok(self.ledger_head.set(&ledger_head::head_after(last))?),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the budget ledger's lines in order.
+    ///
+    /// # Errors
+    /// From the database.
+    pub async fn ledger_lines(&self) -> Result<Vec<String>, StorageError> {
+        Ok(sqlx::query_scalar("SELECT line FROM book ORDER BY sequence")
+            .fetch_all(&self.pool)
+            .await?)
+    }
+
+    /// Returns the budget ledger's entries in order.
+    ///
+    /// # Errors
+    /// From the database, or if a line is not an entry.
+    pub async fn ledger_entries(&self) -> Result<Vec<Entry>, StorageError> {
+        let lines = self.ledger_lines().await?;
+        let parse = |(i, line): (usize, &String)| {
+            serde_json::from_str(line)
+                .map_err(|e| StorageError::Corrupt(format!("budget ledger entry {i}: {e}")))
+        };
+        lines.iter().enumerate().map(parse).collect()
+    }
+}
+
+/// Adds an entry in a transaction; [`Storage::advance_head`] comes after it.
+pub(super) async fn insert_entry(
+    to: &mut SqliteConnection,
+    entry: &Entry,
+) -> Result<(), StorageError> {
+    let sequence = to_sql_integer(entry.sequence, "book sequence")?;
+    let line = entry.to_line().map_err(|e| StorageError::Corrupt(e.to_string()))?;
+    sqlx::query("INSERT INTO book (sequence, line) VALUES (?, ?)")
+        .bind(sequence)
+        .bind(line)
+        .execute(&mut *to)
+        .await?;
+    sqlx::query("INSERT OR IGNORE INTO anchor (id, since) VALUES (1, ?)")
+        .bind(sequence)
+        .execute(to)
+        .await?;
+    Ok(())
+}

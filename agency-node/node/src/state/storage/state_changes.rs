@@ -1,0 +1,112 @@
+//! Applies the engine's state changes to the database, within the caller's transaction.
+
+use sqlx::sqlite::SqliteConnection;
+use tributary_daemon::database::pieces;
+
+use super::ledger::insert_entry;
+use super::{CLIENT_STATE, Change, START, STATE, StorageError, consent, studies, to_sql_integer};
+use crate::engine::StateChange;
+
+/// Applies one state change. `piece` is the maximum chunk size of a large value, in bytes.
+pub(super) async fn apply(
+    to: &mut SqliteConnection,
+    record: &StateChange,
+    piece: usize,
+) -> Result<(), StorageError> {
+    let query = match record {
+        StateChange::Ledger(entry) => return insert_entry(to, entry).await,
+        StateChange::Accepted { entry, job, manifest } => {
+            if let Some(entry) = entry {
+                insert_entry(to, entry).await?;
+            }
+            // A job that is known already is an error: one that ended must not come back.
+            sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)").bind(job).bind(manifest)
+        }
+        StateChange::Released { entry, job } => {
+            insert_entry(to, entry).await?;
+            pieces::delete(to, (job, START)).await?;
+            sqlx::query("DELETE FROM job WHERE hash = ?").bind(job)
+        }
+        StateChange::Epoch { job, secret } => {
+            let update = "UPDATE job SET epoch = ? WHERE hash = ?";
+            sqlx::query(update).bind(secret.0.as_slice()).bind(job)
+        }
+        StateChange::EpochAnswered { job, number: (epoch, restart) } => {
+            let update = "UPDATE job SET answered_epoch = ?, answered_restart = ? WHERE hash = ?";
+            sqlx::query(update).bind(i64::from(*epoch)).bind(i64::from(*restart)).bind(job)
+        }
+        StateChange::State { job, state, certificate, client_state } => {
+            let state = pieces::write(to, (job, STATE), state, piece).await?;
+            let own = match client_state {
+                Some(own) => Some(pieces::write(to, (job, CLIENT_STATE), &own.0, piece).await?),
+                None => None,
+            };
+            // A certified state supersedes the initial state.
+            pieces::delete(to, (job, START)).await?;
+            let update = "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
+                          start = NULL WHERE hash = ?";
+            sqlx::query(update).bind(state).bind(certificate).bind(own).bind(job)
+        }
+        StateChange::Start { job, state } => {
+            let state = pieces::write(to, (job, START), state, piece).await?;
+            sqlx::query("UPDATE job SET start = ? WHERE hash = ?").bind(state).bind(job)
+        }
+        StateChange::ClientState { job, client_state } => {
+            let own = pieces::write(to, (job, CLIENT_STATE), &client_state.0, piece).await?;
+            sqlx::query("UPDATE job SET own = ? WHERE hash = ?").bind(own).bind(job)
+        }
+        StateChange::HeldOut { job, table } => {
+            sqlx::query("UPDATE job SET held_out = ? WHERE hash = ?").bind(table).bind(job)
+        }
+        StateChange::Checkpoint { job, length, head, signature, conflict } => {
+            // The same one again changes nothing.
+            let insert = "INSERT OR IGNORE INTO checkpoint (job, length, head, signature, conflict) VALUES (?, ?, ?, ?, ?)";
+            let insert = sqlx::query(insert)
+                .bind(job)
+                .bind(to_sql_integer(*length, "length of a checkpoint")?);
+            insert.bind(head.as_slice()).bind(signature.as_slice()).bind(conflict)
+        }
+        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps } => {
+            if let Some(entry) = entry {
+                insert_entry(to, entry).await?;
+            }
+            pieces::delete(to, (job, START)).await?;
+            if !keeps {
+                pieces::delete(to, (job, CLIENT_STATE)).await?;
+            }
+            // Close the request now, because no later hello frame names the job.
+            let close = sqlx::query("UPDATE request SET outcome = ? WHERE job = ?");
+            close.bind(outcome).bind(job).execute(&mut *to).await?;
+            // Erase the keys, which have no further legitimate use. Also erase the client state, unless it is this
+            // agency's part of the model.
+            let over = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
+                        own = CASE WHEN ? THEN own END WHERE hash = ?";
+            sqlx::query(over).bind(outcome).bind(keeps).bind(job)
+        }
+        StateChange::Requested { job, manifest, at } => {
+            return consent::open_request(to, (job, manifest), at).await;
+        }
+        StateChange::RequestClosed { job, outcome } => {
+            // Keep the recorded outcome of a job that ended at this node.
+            let update = "UPDATE request SET outcome = ? WHERE job = ? AND (outcome IS NULL OR \
+                          NOT EXISTS (SELECT 1 FROM job WHERE job.hash = request.job))";
+            sqlx::query(update).bind(outcome).bind(job)
+        }
+        StateChange::Pinned(row) => {
+            // Keep a key that the operator has pinned in the meantime.
+            let insert =
+                "INSERT OR IGNORE INTO peer (agency, fingerprint, how, added) VALUES (?, ?, ?, ?)";
+            let insert = sqlx::query(insert).bind(&row.agency).bind(&row.fingerprint);
+            insert.bind(&row.origin).bind(&row.added)
+        }
+        StateChange::StudyOffered { study, text, until, at } => {
+            return studies::insert(to, (study, text), until, at).await;
+        }
+        StateChange::StudyEnded { study, decision, forgotten } => {
+            consent::apply(to, Change::Decide { job: study, decision }).await?;
+            return studies::delete_ended(to, forgotten).await;
+        }
+    };
+    query.execute(to).await?;
+    Ok(())
+}

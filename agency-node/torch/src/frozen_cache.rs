@@ -1,0 +1,109 @@
+//! An in-memory cache of the output of a network's frozen layers for each record.
+//!
+//! A value is a function of one record and a public file, so it may outlive a round. Each record is computed separately
+//! and cannot depend on another. Records that do not fit are recomputed on every use.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use tch::Tensor;
+use tributary_data::language::masking::fingerprint;
+use tributary_training::cache::{CacheStatus, RecordCache};
+
+use crate::private::PrivateError;
+
+type Store = RecordCache<[u8; 32], Vec<Tensor>>;
+
+/// One network's access to a cache of values by the fingerprint of their record.
+#[derive(Debug)]
+pub struct FrozenCache {
+    store: Arc<Store>,
+    /// Whether records that miss the cache are added to it.
+    writes: AtomicBool,
+}
+
+impl FrozenCache {
+    /// Opens the cache that all trainers with this `name` share. The name must identify everything besides the record
+    /// that the values depend on. The cache is freed with its last user.
+    pub(crate) fn shared(name: String) -> Self {
+        static ALL: Mutex<BTreeMap<String, Weak<Store>>> = Mutex::new(BTreeMap::new());
+        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, store| store.strong_count() > 0);
+        let store = all.get(&name).and_then(Weak::upgrade).unwrap_or_default();
+        all.insert(name, Arc::downgrade(&store));
+        Self { store, writes: AtomicBool::new(true) }
+    }
+
+    /// The counters of the shared cache.
+    pub(crate) fn status(&self) -> CacheStatus {
+        self.store.status()
+    }
+
+    /// Sets whether this network adds records to the cache.
+    pub(crate) fn allow_writes(&self, allowed: bool) {
+        self.writes.store(allowed, Ordering::Relaxed);
+    }
+
+    /// Returns a record's cached tensors, or computes them with `make`.
+    ///
+    /// # Errors
+    /// As `make`.
+    pub(crate) fn fetch_or_compute(
+        &self,
+        record: &[f32],
+        make: impl FnOnce() -> Result<Vec<Tensor>, PrivateError>,
+    ) -> Result<Vec<Tensor>, PrivateError> {
+        let copy = |values: &Vec<Tensor>| values.iter().map(Tensor::shallow_clone).collect();
+        let key = fingerprint(record);
+        if let Some(values) = self.store.get(&key, copy) {
+            return Ok(values);
+        }
+        let values = make()?.iter().map(deep_copy).collect::<Result<Vec<_>, _>>()?;
+        if self.writes.load(Ordering::Relaxed) {
+            let size = |value: &Tensor| value.numel() * value.kind().elt_size_in_bytes();
+            let bytes = values.iter().map(size).sum::<usize>() + size_of_val(&key);
+            self.store.insert(key, copy(&values), bytes);
+        }
+        Ok(values)
+    }
+}
+
+/// Copies a tensor, because a view would keep its whole parent alive.
+fn deep_copy(value: &Tensor) -> Result<Tensor, PrivateError> {
+    let mut copy = Tensor::f_zeros(value.size(), (value.kind(), value.device()))?;
+    copy.f_copy_(value)?;
+    Ok(copy)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use tributary_training::{Batch, Rows, Trainer};
+
+    /// Checks what a node relies on, with a trainer whose cache no other test shares: a read-only cache does not grow,
+    /// and neither training nor prediction computes a cached record again.
+    pub(crate) fn check_fill(
+        trainer: &mut dyn Trainer,
+        parameters: &[f32],
+        values: &[f32],
+        width: usize,
+    ) {
+        let rows = Rows::new(values, width).unwrap();
+        let labels = vec![1.0; rows.len()];
+        let batch = Batch::new(rows, &labels).unwrap();
+        let status = |trainer: &mut dyn Trainer| trainer.cache_status().unwrap().unwrap();
+        trainer.allow_cache_writes(false);
+        let uncached = trainer.clipped_gradient_sum(parameters, &batch, 1.0).unwrap();
+        assert!(status(trainer).misses >= rows.len() as u64);
+        assert_eq!(status(trainer).entries, 0);
+        trainer.allow_cache_writes(true);
+        trainer.clipped_gradient_sum(parameters, &batch, 1.0).unwrap();
+        trainer.allow_cache_writes(false);
+        let filled = status(trainer);
+        // A trainer may add one entry for the row with which it pads a microbatch.
+        assert!((rows.len()..=rows.len() + 1).contains(&(filled.entries as usize)), "{filled:?}");
+        assert_eq!(trainer.clipped_gradient_sum(parameters, &batch, 1.0).unwrap(), uncached);
+        trainer.predict(parameters, rows).unwrap();
+        assert_eq!(status(trainer), filled);
+    }
+}

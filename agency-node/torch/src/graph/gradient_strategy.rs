@@ -1,0 +1,45 @@
+//! Chooses how a network's per-record gradients are computed. The choice depends only on the job, never on timing,
+//! hardware or data.
+//!
+//! Either one backward pass yields the separate gradients of a whole microbatch, or each record gets an ordinary pass
+//! of its own, as a person's records do.
+
+use std::collections::BTreeMap;
+
+use tributary_job::family::graph::{Graph, Step};
+
+/// Parameters per microbatch row from which each record gets its own pass. A large network gains less from batching
+/// than it loses by separating the gradients. With 32 rows, the shared pass took a third of the time at 158,000
+/// parameters, and nearly twice as long at 11 million.
+const PARAMETERS_PER_ROW: u64 = 1 << 16;
+
+/// Whether each record has a pass of its own.
+pub(super) fn needs_separate_passes(graph: &Graph) -> bool {
+    let sizes = |shape: &[u32]| shape.iter().map(|size| u64::from(*size)).product::<u64>();
+    let parameters: u64 = graph.tensors.iter().map(|tensor| sizes(&tensor.shape)).sum();
+    parameters >= PARAMETERS_PER_ROW * u64::from(graph.microbatch) || has_mixed_uses(graph)
+}
+
+/// Whether a tensor is used both as a weight matrix or embedding table and elementwise. The two gradient
+/// representations cannot be added before the norm is taken.
+fn has_mixed_uses(graph: &Graph) -> bool {
+    let mut known = BTreeMap::new();
+    graph.steps.iter().any(|step| {
+        let maps = weight_matrices(step);
+        step.tensors().into_iter().any(|name| {
+            let is_map = maps.contains(&name);
+            *known.entry(name).or_insert(is_map) != is_map
+        })
+    })
+}
+
+/// Returns the tensors that a step uses as weight matrices or lookup tables.
+fn weight_matrices(step: &Step) -> Vec<&str> {
+    match step {
+        Step::Linear(step) => vec![step.weight.as_str()],
+        Step::Conv(step) if step.groups == 1 => vec![step.weight.as_str()],
+        Step::Embedding(step) => vec![step.weight.as_str()],
+        Step::Recurrent(step) => vec![step.input_weight.as_str(), step.state_weight.as_str()],
+        _ => Vec::new(),
+    }
+}

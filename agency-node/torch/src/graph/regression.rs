@@ -1,0 +1,52 @@
+//! Targets and loss of custom regression networks and autoencoders.
+
+use tch::{Kind, Tensor};
+use tributary_job::family::graph::Target;
+
+use crate::private::PrivateError;
+
+/// Returns each row's targets `[B, numbers]`: the inputs `features` for an autoencoder, or else the extra values
+/// `extra`.
+pub(super) fn target_values(
+    target: Target,
+    features: &[Tensor],
+    extra: &[Tensor],
+) -> Result<Tensor, PrivateError> {
+    match (target, extra) {
+        (Target::Inputs, []) => {
+            let rows = features.iter().map(|input| input.f_flatten(1, -1));
+            Ok(Tensor::f_cat(&rows.collect::<Result<Vec<_>, _>>()?, 1)?)
+        }
+        (Target::Features, [numbers]) => Ok(numbers.shallow_clone()),
+        _ => Err(PrivateError::Examples("rows without regression targets".into())),
+    }
+}
+
+/// The loss of each row, `[B]`: its mean squared error, from the errors `[B, numbers]`.
+pub(super) fn losses(residuals: &Tensor) -> Result<Tensor, PrivateError> {
+    Ok(residuals.f_mul(residuals)?.f_mean_dim(1, false, None::<Kind>)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_read_or_told_is_wanted_and_the_mean_of_squares_is_the_loss() {
+        let rows = |values: &[f32], width: i64| Tensor::from_slice(values).view([-1, width]);
+        let features = [rows(&[1.0, 2.0], 1), rows(&[3.0, 4.0, 5.0, 6.0], 2)];
+        let found = target_values(Target::Inputs, &features, &[]).unwrap();
+        let all = rows(&[1.0, 3.0, 4.0, 2.0, 5.0, 6.0], 3);
+        assert!(found.equal(&all));
+        assert!(
+            target_values(Target::Features, &features, &features[..1]).unwrap().equal(&features[0])
+        );
+        for (target, extra) in
+            [(Target::Inputs, &features[..1]), (Target::Features, &features[..0])]
+        {
+            assert!(target_values(target, &features, extra).is_err());
+        }
+        let residuals = rows(&[1.0, -2.0, 2.0, 0.0, 0.0, 3.0], 3);
+        assert_eq!(Vec::<f32>::try_from(losses(&residuals).unwrap()).unwrap(), [3.0, 3.0]);
+    }
+}

@@ -1,0 +1,91 @@
+//! Shape operations and reductions of custom networks.
+//!
+//! A job numbers dimensions without the batch dimension. Here that comes first, so every index is one higher.
+
+use tch::{Kind, Tensor};
+use tributary_job::family::graph::{Constant, Pad, Permute, Reduce, Reduction, Slice, Softmax};
+
+use crate::private::{Parameters, PrivateError};
+
+/// Converts a job's dimension index to a tensor dimension.
+fn tensor_dim(dim: u32) -> i64 {
+    i64::from(dim) + 1
+}
+
+/// Inserts dimensions of size 1 after the batch dimension until there are `dims`. PyTorch broadcasts from the last
+/// dimension, and the batch dimension must never align with another.
+pub(super) fn align_rank(value: &Tensor, dims: usize) -> Result<Tensor, PrivateError> {
+    let size = value.size();
+    let missing = dims.saturating_sub(size.len());
+    if missing == 0 {
+        return Ok(value.shallow_clone());
+    }
+    let ones = std::iter::repeat_n(1, missing);
+    let (rows, shape) = size.split_at(1.min(size.len()));
+    let size: Vec<i64> = rows.iter().copied().chain(ones).chain(shape.iter().copied()).collect();
+    Ok(value.f_reshape(size)?)
+}
+
+/// Broadcasts `x` to `size`.
+pub(super) fn expand(x: &Tensor, size: &[i64]) -> Result<Tensor, PrivateError> {
+    Ok(align_rank(x, size.len())?.f_expand(size, false)?)
+}
+
+pub(super) fn permute(x: &Tensor, step: &Permute) -> Result<Tensor, PrivateError> {
+    let order: Vec<i64> =
+        [0].into_iter().chain(step.to.iter().map(|dim| tensor_dim(*dim))).collect();
+    Ok(x.f_permute(order)?)
+}
+
+pub(super) fn slice(x: &Tensor, step: &Slice) -> Result<Tensor, PrivateError> {
+    let [from, to, every] = [step.from, step.to, step.step].map(i64::from);
+    Ok(x.f_slice(tensor_dim(step.dim), from, to, every)?)
+}
+
+pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PrivateError> {
+    Ok(Tensor::f_cat(values, tensor_dim(dim))?)
+}
+
+pub(super) fn pad(x: &Tensor, step: &Pad) -> Result<Tensor, PrivateError> {
+    let by: Vec<i64> = step.by.iter().copied().map(i64::from).collect();
+    Ok(x.f_pad(by, "constant", step.number)?)
+}
+
+/// The same numbers for each record.
+pub(super) fn constant(
+    step: &Constant,
+    size: &[i64],
+    parameters: &Parameters,
+) -> Result<Tensor, PrivateError> {
+    let mut shape = match step.values.len() {
+        1 => vec![1; size.len()],
+        _ => size.to_vec(),
+    };
+    if let Some(rows) = shape.first_mut() {
+        *rows = 1;
+    }
+    let values = Tensor::f_from_slice(&step.values)?.f_to_kind(parameters.kind())?;
+    Ok(values.f_reshape(shape)?.f_to(parameters.device())?.f_expand(size, false)?)
+}
+
+pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PrivateError> {
+    let dims: Vec<i64> = step.dims.iter().map(|dim| tensor_dim(*dim)).collect();
+    if dims.is_empty() {
+        // libtorch would reduce over all dimensions, including the batch.
+        return Err(PrivateError::Network("a reduction of no dimension".into()));
+    }
+    Ok(match step.f {
+        Reduction::Mean => x.f_mean_dim(dims, true, None::<Kind>)?,
+        Reduction::Sum => x.f_sum_dim_intlist(dims, true, None::<Kind>)?,
+        Reduction::Max => x.f_amax(dims, true)?,
+        Reduction::Min => x.f_amin(dims, true)?,
+        Reduction::Variance => x.f_var_dim(dims, false, true)?,
+    })
+}
+
+pub(super) fn softmax(x: &Tensor, step: &Softmax) -> Result<Tensor, PrivateError> {
+    Ok(match step.log {
+        true => x.f_log_softmax(tensor_dim(step.dim), None::<Kind>)?,
+        false => x.f_softmax(tensor_dim(step.dim), None::<Kind>)?,
+    })
+}

@@ -1,0 +1,76 @@
+//! Spatial steps over the last one, two or three dimensions: convolution, pooling and resizing.
+//!
+//! libtorch expects one batch dimension, so the images of all records are concatenated during a step.
+
+use tch::Tensor;
+use tributary_job::family::graph::{Conv, Interpolation, Pool, Pooling, Resize};
+
+use crate::private::{Convolution, PrivateError};
+
+/// Returns the stride, padding and dilation of a convolution over `dims` dimensions.
+pub(super) fn convolution(step: &Conv, dims: usize) -> Convolution {
+    Convolution {
+        stride: pad_dims(&step.stride, dims, 1),
+        padding: pad_dims(&step.padding, dims, 0),
+        dilation: pad_dims(&step.dilation, dims, 1),
+        groups: step.groups.into(),
+        transposed: step.transposed.then(|| pad_dims(&step.output_padding, dims, 0)),
+    }
+}
+
+/// Pools `[B, n, channels, ..]`. The result has shape `size`.
+pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PrivateError> {
+    let images = images(x)?;
+    let dims = images.dim().saturating_sub(2);
+    let window = pad_dims(&step.size, dims, 1);
+    let stride = match step.stride.is_empty() {
+        true => window.clone(),
+        false => pad_dims(&step.stride, dims, 1),
+    };
+    let padding = pad_dims(&step.padding, dims, 0);
+    let (to, ceil, with_padding) = (pad_dims(&step.to, dims, 1), step.ceil, !step.without_padding);
+    let none = None::<i64>;
+    let pooled = match (step.f, step.to.is_empty(), dims) {
+        (Pooling::Max, true, 3) => images.f_max_pool3d(window, stride, padding, [1; 3], ceil),
+        (Pooling::Max, true, _) => images.f_max_pool2d(window, stride, padding, [1; 2], ceil),
+        (Pooling::Mean, true, 3) => {
+            images.f_avg_pool3d(window, stride, padding, ceil, with_padding, none)
+        }
+        (Pooling::Mean, true, _) => {
+            images.f_avg_pool2d(window, stride, padding, ceil, with_padding, none)
+        }
+        (Pooling::Max, false, 3) => images.f_adaptive_max_pool3d(to).map(|(pooled, _)| pooled),
+        (Pooling::Max, false, _) => images.f_adaptive_max_pool2d(to).map(|(pooled, _)| pooled),
+        (Pooling::Mean, false, 3) => images.f_adaptive_avg_pool3d(to),
+        (Pooling::Mean, false, _) => images.f_adaptive_avg_pool2d(to),
+    };
+    Ok(pooled?.f_reshape(size)?)
+}
+
+/// Resizes `[B, n, channels, ..]`. The result has shape `size`.
+pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, PrivateError> {
+    let images = images(x)?;
+    let dims = images.dim().saturating_sub(2);
+    let (to, corners, none) = (pad_dims(&step.to, dims, 1), step.align_corners, None::<f64>);
+    let resized = match (step.f, dims) {
+        (Interpolation::Nearest, 3) => images.f_upsample_nearest3d(to, none, none, none),
+        (Interpolation::Nearest, _) => images.f_upsample_nearest2d(to, none, none),
+        (Interpolation::Cubic, _) => images.f_upsample_bicubic2d(to, corners, none, none),
+        (Interpolation::Linear, 3) => images.f_upsample_trilinear3d(to, corners, none, none, none),
+        (Interpolation::Linear, _) => images.f_upsample_bilinear2d(to, corners, none, none),
+    };
+    Ok(resized?.f_reshape(size)?)
+}
+
+/// Flattens the batch to `[B * n, channels, ..]`. One-dimensional signals get a height of 1, as in PyTorch's 1D
+/// functions.
+fn images(x: &Tensor) -> Result<Tensor, PrivateError> {
+    let images = x.f_flatten(0, 1)?;
+    Ok(if images.dim() == 3 { images.f_unsqueeze(2)? } else { images })
+}
+
+/// Extends `given` to `dims` entries by prepending the neutral value.
+fn pad_dims(given: &[u32], dims: usize, neutral: i64) -> Vec<i64> {
+    let missing = std::iter::repeat_n(neutral, dims.saturating_sub(given.len()));
+    missing.chain(given.iter().copied().map(i64::from)).collect()
+}

@@ -1,0 +1,56 @@
+//! The key-value cache of a decoder, which avoids recomputing the prefix during generation.
+
+use tch::Tensor;
+
+use crate::private::{Parameters, PrivateError};
+
+/// Keys and values of a block, `[1, heads, T, head_width]`; none before the first token.
+pub(super) type BlockCache = Option<(Tensor, Tensor)>;
+
+/// A text with each block's keys and values.
+#[derive(Debug, Default)]
+pub(super) struct KvCache {
+    tokens: Vec<i64>,
+    blocks: Vec<BlockCache>,
+    /// The adapter weights with which the cache was computed.
+    adapters: Vec<Tensor>,
+}
+
+impl KvCache {
+    /// Keeps the cache if `text` extends it by one token and the adapters are unchanged. Otherwise returns an empty
+    /// cache.
+    pub(super) fn reuse_for(
+        self,
+        text: &[i64],
+        parameters: &Parameters,
+    ) -> Result<Self, PrivateError> {
+        let adapters = || parameters.trainable().map(|(_, _, value)| value);
+        let extends_cache = text.split_last().is_some_and(|(_, before)| before == self.tokens);
+        let mut is_same = extends_cache && !self.tokens.is_empty();
+        for (was, is) in self.adapters.iter().zip(adapters()) {
+            is_same = is_same && was.f_equal(is)?;
+        }
+        if is_same {
+            return Ok(self);
+        }
+        let adapters = adapters().map(Tensor::shallow_clone).collect();
+        Ok(Self { adapters, ..Self::default() })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.tokens.len()
+    }
+
+    /// Returns a block's cached keys and values.
+    pub(super) fn block_mut(&mut self, number: usize) -> &mut BlockCache {
+        if self.blocks.len() <= number {
+            self.blocks.resize_with(number + 1, || None);
+        }
+        &mut self.blocks[number]
+    }
+
+    /// Records the tokens that the cache now covers.
+    pub(super) fn with_tokens(self, tokens: Vec<i64>) -> Self {
+        Self { tokens, ..self }
+    }
+}

@@ -1,0 +1,43 @@
+//! An independent implementation of the loss for each label type.
+
+use super::log_sum_exp;
+
+/// The type of label on which a network is trained.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum LabelKind {
+    /// Binary or multiclass labels.
+    Classes,
+    /// Binary labels, with the given weight for negatives and weight 1 for positives.
+    Weighted(f64),
+    /// A standardised number. The loss is the squared error divided by 8.
+    Number,
+    /// A count, with an offset: the log of the expected count at the mean rate.
+    Count,
+}
+
+impl LabelKind {
+    /// Number of values per label.
+    pub(in crate::conformance) fn width(self) -> usize {
+        if self == Self::Count { 2 } else { 1 }
+    }
+
+    /// Loss of one record by its logits, up to a constant.
+    pub(super) fn loss(self, logits: &[f64], label: &[f32]) -> f64 {
+        let (z, observed) = (logits[0], f64::from(label[0]));
+        match self {
+            Self::Number => (z - observed) * (z - observed) / 8.0,
+            Self::Count => {
+                let log_rate = z + f64::from(label[1]);
+                log_rate.exp() - observed * log_rate
+            }
+            Self::Weighted(negative_weight) => {
+                let weight = if observed == 1.0 { 1.0 } else { negative_weight };
+                weight * Self::Classes.loss(logits, label)
+            }
+            Self::Classes if logits.len() == 1 => {
+                z.max(0.0) + (-z.abs()).exp().ln_1p() - observed * z
+            }
+            Self::Classes => log_sum_exp(logits) - logits[label[0] as usize],
+        }
+    }
+}

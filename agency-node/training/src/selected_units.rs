@@ -1,0 +1,74 @@
+//! The records of a table that are selected for a sum, grouped into the privacy units that are clipped.
+
+/// Selected privacy units of a table, as row indices.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SelectedUnits {
+    rows: Vec<u32>,
+    /// End offset of each unit in `rows`; `None` if each record is its own unit.
+    ends: Option<Vec<usize>>,
+}
+
+impl SelectedUnits {
+    /// Appends units. `lengths` gives each unit's record count, or is `None` if each record is its own unit. Either all
+    /// calls pass lengths, or none does.
+    pub fn append(&mut self, rows: &[u32], lengths: Option<&[u32]>) {
+        let mut end = self.rows.len();
+        self.rows.extend_from_slice(rows);
+        if let Some(lengths) = lengths {
+            self.ends.get_or_insert_default().extend(lengths.iter().map(|length| {
+                end += *length as usize;
+                end
+            }));
+        }
+    }
+
+    /// Number of units.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.ends.as_ref().map_or(self.rows.len(), Vec::len)
+    }
+
+    /// Whether no unit is selected.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Number of records.
+    #[must_use]
+    pub fn records(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// The records of a unit; none if there is no such unit.
+    #[must_use]
+    pub fn rows(&self, unit: usize) -> &[u32] {
+        let range = match &self.ends {
+            None => unit..unit + 1,
+            Some(ends) => {
+                let start = unit.checked_sub(1).and_then(|before| ends.get(before));
+                start.copied().unwrap_or(0)..ends.get(unit).copied().unwrap_or(0)
+            }
+        };
+        self.rows.get(range).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn units_have_their_own_records() {
+        let mut alone = SelectedUnits::default();
+        alone.append(&[5, 3], None);
+        alone.append(&[8], None);
+        assert_eq!((alone.len(), alone.rows(1), alone.rows(2)), (3, &[3][..], &[8][..]));
+        let mut persons = SelectedUnits::default();
+        persons.append(&[5, 3, 4], Some(&[2, 1]));
+        persons.append(&[7, 9], Some(&[2]));
+        assert_eq!((persons.len(), persons.records()), (3, 5));
+        assert_eq!([0, 1, 2].map(|unit| persons.rows(unit)), [&[5, 3][..], &[4], &[7, 9]]);
+        assert!(persons.rows(3).is_empty() && alone.rows(3).is_empty());
+    }
+}

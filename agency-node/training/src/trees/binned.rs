@@ -1,0 +1,231 @@
+//! Binned features in column-major order, and the routing of records to leaves.
+
+use std::ops::Range;
+
+use tributary_data::Dataset;
+use tributary_job::family::Trees;
+use tributary_job::family::trees::{Split, bin, bins};
+
+use crate::batch::Rows;
+
+/// A whole row range is evaluated if it has at most this many rows per selected record.
+const MAX_SPAN_PER_RECORD: usize = 4;
+
+/// Selections smaller than this, such as one person's records, are evaluated record by record.
+const MIN_SPAN: usize = 32;
+
+/// Runs of bins up to which comparisons are faster than a lookup table.
+const MAX_COMPARED_RUNS: usize = 3;
+
+/// Some records of a table.
+pub(super) struct Selection<'a> {
+    rows: &'a [u32],
+    /// The enclosing row range, if the selection is dense in it.
+    span: Option<Range<usize>>,
+    /// Whether `rows` is exactly that range, in order.
+    is_whole_span: bool,
+}
+
+/// Bins of all cells.
+#[derive(Debug, Default)]
+pub(super) struct BinnedTable {
+    columns: Vec<Column>,
+    records: usize,
+}
+
+#[derive(Debug)]
+enum Column {
+    /// A column with at most 256 bins.
+    Narrow(Vec<u8>),
+    Wide(Vec<u32>),
+}
+
+impl BinnedTable {
+    /// Bins a table.
+    pub(super) fn from_table(trees: &Trees, table: &Dataset) -> Self {
+        let columns = table.columns();
+        Self::new(trees, table.len(), |record, column| columns.cell(record as u32, column))
+    }
+
+    /// Bins rows of model inputs, in which categories are one-hot encoded.
+    pub(super) fn from_rows(trees: &Trees, rows: Rows<'_>) -> Self {
+        let starts: Vec<usize> = trees
+            .columns
+            .iter()
+            .scan(0, |next, values| {
+                let start = *next;
+                *next += (*values).max(1) as usize;
+                Some(start)
+            })
+            .collect();
+        Self::new(trees, rows.len(), |record, column| {
+            let start = record * rows.width() + starts[column];
+            match trees.columns[column] {
+                0 => rows.values()[start],
+                values => {
+                    let own = &rows.values()[start..start + values as usize];
+                    own.iter().position(|input| *input != 0.0).map_or(f32::NAN, |at| at as f32)
+                }
+            }
+        })
+    }
+
+    fn new(trees: &Trees, records: usize, cell: impl Fn(usize, usize) -> f32) -> Self {
+        let column = |(column, values): (usize, &u32)| {
+            let codes = (0..records).map(|record| bin(*values, cell(record, column)));
+            match bins(*values) {
+                0..=256 => Column::Narrow(codes.map(|code| code as u8).collect()),
+                _ => Column::Wide(codes.map(|code| code as u32).collect()),
+            }
+        };
+        Self { columns: trees.columns.iter().enumerate().map(column).collect(), records }
+    }
+
+    /// Number of records.
+    pub(super) fn len(&self) -> usize {
+        self.records
+    }
+
+    /// Size in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let own = |column: &Column| match column {
+            Column::Narrow(codes) => codes.len(),
+            Column::Wide(codes) => codes.len() * size_of::<u32>(),
+        };
+        self.columns.iter().map(own).sum()
+    }
+
+    /// The bin of a cell.
+    pub(super) fn bin(&self, record: u32, column: usize) -> usize {
+        match &self.columns[column] {
+            Column::Narrow(codes) => codes[record as usize].into(),
+            Column::Wide(codes) => codes[record as usize] as usize,
+        }
+    }
+
+    /// The bins of all records in a column with at most 256 bins; `None` for a wider one.
+    pub(super) fn narrow(&self, column: usize) -> Option<&[u8]> {
+        match &self.columns[column] {
+            Column::Narrow(codes) => Some(codes),
+            Column::Wide(_) => None,
+        }
+    }
+
+    /// Replaces `leaves` with the leaf of each of these records in a tree.
+    pub(super) fn leaves(&self, splits: &[Split], records: &Selection<'_>, leaves: &mut Vec<u16>) {
+        let Some(span) = records.span.clone() else {
+            let right = |split: &Split, row: &u32| {
+                split.right.get(self.bin(*row, split.column)) == Some(&true)
+            };
+            let leaf =
+                |row| splits.iter().fold(0, |leaf, split| leaf << 1 | u16::from(right(split, row)));
+            leaves.clear();
+            return leaves.extend(records.rows.iter().map(leaf));
+        };
+        self.leaves_of_range(splits, span.clone(), leaves);
+        if !records.is_whole_span {
+            *leaves = records.rows.iter().map(|row| leaves[*row as usize - span.start]).collect();
+        }
+    }
+
+    /// Replaces `leaves` with the leaf of each record in a contiguous range.
+    pub(super) fn leaves_of_range(
+        &self,
+        splits: &[Split],
+        records: Range<usize>,
+        leaves: &mut Vec<u16>,
+    ) {
+        leaves.clear();
+        leaves.resize(records.len(), 0);
+        for (level, split) in splits.iter().rev().enumerate() {
+            match &self.columns[split.column] {
+                Column::Narrow(codes) => {
+                    mark_right(&codes[records.clone()], &split.right, 1 << level, leaves)
+                }
+                Column::Wide(codes) => {
+                    for (leaf, code) in leaves.iter_mut().zip(&codes[records.clone()]) {
+                        *leaf |= u16::from(split.right.get(*code as usize) == Some(&true)) << level;
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl<'a> Selection<'a> {
+    pub(super) fn new(rows: &'a [u32]) -> Self {
+        let (first, last) =
+            rows.iter().fold((u32::MAX, 0), |(low, high), row| (low.min(*row), high.max(*row)));
+        let span = Some(first as usize..last as usize + 1);
+        let span = span.filter(|span| {
+            rows.len() >= MIN_SPAN && span.len() <= MAX_SPAN_PER_RECORD * rows.len()
+        });
+        Self { rows, span, is_whole_span: rows.iter().copied().eq(first..=last) }
+    }
+}
+
+/// Sets `bit` in the leaf of every record whose bin goes right. A threshold is one run of bins, which a vectorised
+/// comparison tests many times as fast as a lookup table.
+fn mark_right(codes: &[u8], right: &[bool], bit: u16, leaves: &mut [u16]) {
+    let (mut runs, mut start) = (Vec::new(), 0);
+    for run in right.chunk_by(|a, b| a == b) {
+        runs.extend(run[0].then_some((start as u8, (run.len() - 1) as u8)));
+        start += run.len();
+    }
+    if runs.len() > MAX_COMPARED_RUNS {
+        let mut bits = [0; 256];
+        bits.iter_mut().zip(right).for_each(|(slot, right)| *slot = bit * u16::from(*right));
+        return leaves
+            .iter_mut()
+            .zip(codes)
+            .for_each(|(leaf, code)| *leaf |= bits[usize::from(*code)]);
+    }
+    for (first, further) in runs {
+        for (leaf, code) in leaves.iter_mut().zip(codes) {
+            *leaf |= if code.wrapping_sub(first) <= further { bit } else { 0 };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_selection_of_records_gets_the_same_leaves() {
+        let trees = Trees { columns: vec![0, 40, 300], ..Trees::default() };
+        let cell = |record: usize, column: usize| match (column, record % 11) {
+            (_, 0) => f32::NAN,
+            (0, _) => (record * 37 % 101) as f32 / 50.0 - 1.0,
+            _ => (record * 7 % trees.columns[column] as usize) as f32,
+        };
+        let codes = BinnedTable::new(&trees, 500, cell);
+        let split = |column: usize, right: fn(usize) -> bool| Split {
+            column,
+            right: (0..bins(trees.columns[column])).map(right).collect(),
+        };
+        let splits = [
+            split(0, |bin| bin > 70),
+            split(1, |bin| bin % 3 == 0),
+            split(2, |bin| bin % 2 == 0),
+            split(1, |bin| bin / 9 % 2 == 0),
+        ];
+        let leaf = |row: &u32| {
+            splits
+                .iter()
+                .fold(0, |leaf, s| 2 * leaf + u16::from(s.right[codes.bin(*row, s.column)]))
+        };
+        let selections = [
+            (20..400).collect(),
+            (0..500).filter(|row| row % 8 > 0).collect(),
+            (100..200).rev().collect(),
+            vec![499, 3],
+            Vec::new(),
+        ];
+        for rows in selections {
+            let mut found = vec![9];
+            codes.leaves(&splits, &Selection::new(&rows), &mut found);
+            assert_eq!(found, rows.iter().map(leaf).collect::<Vec<u16>>());
+        }
+    }
+}

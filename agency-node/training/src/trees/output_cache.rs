@@ -1,0 +1,208 @@
+//! A cache of each record's bins and of the forest's outputs, which persists between rounds.
+
+use std::hash::{DefaultHasher, Hasher as _};
+use std::num::NonZeroUsize;
+use std::ops::Range;
+
+use tributary_data::Dataset;
+use tributary_data::dataset::TableId;
+use tributary_job::family::Trees;
+use tributary_job::family::trees::{Forest, Split};
+
+use super::binned::BinnedTable;
+use super::parallel::BLOCK;
+use crate::batch::Rows;
+use crate::trainer::MAX_CACHE_BYTES;
+
+/// Maximum size in bytes of the splits that are decoded at once.
+const MAX_SPLIT_BYTES: usize = 1 << 24;
+
+/// A least-recently-used cache of tables, because a simulation uses one trainer for many agencies.
+#[derive(Debug, Default)]
+pub(super) struct OutputCache(Vec<CachedRecords>);
+
+/// Identifies a set of records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Key {
+    Table(TableId),
+    /// Rows of model inputs, by their number and a hash.
+    Rows(usize, [u64; 2]),
+}
+
+/// The cached bins and outputs of a set of records.
+#[derive(Debug)]
+pub(super) struct CachedRecords {
+    key: Key,
+    pub(super) codes: BinnedTable,
+    /// The parameters of the trees that `outputs` includes. `start` holds the initial scores.
+    trees: Vec<f32>,
+    start: Vec<f32>,
+    /// Raw outputs, `[records, outputs]`.
+    pub(super) outputs: Vec<f32>,
+    /// The last round's change to each output, for momentum.
+    steps: Vec<f32>,
+}
+
+impl OutputCache {
+    /// The records of a table, with the outputs of a forest.
+    pub(super) fn for_table(
+        &mut self,
+        trees: &Trees,
+        forest: &Forest<'_>,
+        table: &Dataset,
+        threads: NonZeroUsize,
+    ) -> &CachedRecords {
+        let codes = || BinnedTable::from_table(trees, table);
+        self.updated_entry(Key::Table(table.id()), codes, forest, threads)
+    }
+
+    /// Returns the entry for rows of model inputs, which are identified by a hash of their bits.
+    pub(super) fn for_rows(
+        &mut self,
+        trees: &Trees,
+        forest: &Forest<'_>,
+        rows: Rows<'_>,
+        threads: NonZeroUsize,
+    ) -> &CachedRecords {
+        let mut hashes = [DefaultHasher::new(), DefaultHasher::new()];
+        hashes[1].write_u8(1);
+        for value in rows.values() {
+            hashes.iter_mut().for_each(|hash| hash.write_u32(value.to_bits()));
+        }
+        let key = Key::Rows(rows.len(), hashes.map(|hash| hash.finish()));
+        self.updated_entry(key, || BinnedTable::from_rows(trees, rows), forest, threads)
+    }
+
+    /// Returns the updated entry for `key`. If the forest extends the cached one, only new trees are evaluated, with
+    /// bit-identical results.
+    fn updated_entry(
+        &mut self,
+        key: Key,
+        codes: impl FnOnce() -> BinnedTable,
+        forest: &Forest<'_>,
+        threads: NonZeroUsize,
+    ) -> &CachedRecords {
+        let found = self.0.iter().position(|entry| entry.key == key);
+        let mut entry = match found {
+            Some(at) => self.0.remove(at),
+            None => CachedRecords::new(key, codes()),
+        };
+        entry.update_outputs(forest, threads);
+        self.make_room(entry.bytes());
+        self.0.push(entry);
+        &self.0[self.0.len() - 1]
+    }
+
+    /// Evicts the least recently used entries until `needed` bytes fit.
+    fn make_room(&mut self, needed: usize) {
+        let mut held = needed + self.0.iter().map(CachedRecords::bytes).sum::<usize>();
+        while held > MAX_CACHE_BYTES as usize && !self.0.is_empty() {
+            held -= self.0.remove(0).bytes();
+        }
+    }
+}
+
+impl CachedRecords {
+    fn new(key: Key, codes: BinnedTable) -> Self {
+        let (trees, start, outputs, steps) = Default::default();
+        Self { key, codes, trees, start, outputs, steps }
+    }
+
+    /// The raw outputs of some records, `[rows, outputs]`.
+    pub(super) fn outputs_of(&self, rows: &[u32]) -> Vec<f32> {
+        let width = self.start.len();
+        rows.iter()
+            .flat_map(|row| &self.outputs[*row as usize * width..][..width])
+            .copied()
+            .collect()
+    }
+
+    fn bytes(&self) -> usize {
+        let floats = self.trees.len() + self.outputs.len() + self.steps.len();
+        self.codes.bytes() + size_of::<f32>() * floats
+    }
+
+    /// Updates the outputs to match `forest`.
+    fn update_outputs(&mut self, forest: &Forest<'_>, threads: NonZeroUsize) {
+        let (all, width) = (forest.grown_parameters(), forest.shape().outputs());
+        let extends_cached = begins_with(all, &self.trees) && self.start == forest.start();
+        if !extends_cached || self.outputs.len() != self.codes.len() * width {
+            self.trees.clear();
+            self.start = forest.start().to_vec();
+            self.outputs = forest.start().repeat(self.codes.len());
+            self.steps = vec![0.0; self.outputs.len()];
+        }
+        let known = self.trees.len() / forest.shape().tree_len();
+        self.trees.extend_from_slice(&all[self.trees.len()..]);
+        // Decode the trees in groups, because a categorical split takes one byte per category.
+        let trees_per_round = forest.shape().trees_per_round();
+        let group_size = trees_per_round
+            * (MAX_SPLIT_BYTES / forest.max_split_bytes().max(1) / trees_per_round).max(1);
+        for first in (known..forest.grown()).step_by(group_size) {
+            let last = (first + group_size).min(forest.grown());
+            let new: Vec<_> = (first..last).map(|number| forest.tree(number)).collect();
+            self.add_rounds(forest, &new, threads);
+        }
+    }
+
+    /// Adds the trees of some rounds.
+    fn add_rounds(
+        &mut self,
+        forest: &Forest<'_>,
+        new: &[(Vec<Split>, &[f32])],
+        threads: NonZeroUsize,
+    ) {
+        let width = forest.shape().outputs();
+        let part = self.codes.len().div_ceil(threads.get()).max(1).next_multiple_of(BLOCK);
+        let parts = self.outputs.chunks_mut(part * width).zip(self.steps.chunks_mut(part * width));
+        let (codes, momentum) = (&self.codes, forest.momentum());
+        let rounds: Vec<&[(Vec<Split>, &[f32])]> =
+            new.chunks(forest.shape().trees_per_round()).collect();
+        let compute = |(number, (outputs, steps)): (usize, (&mut [f32], &mut [f32]))| {
+            let blocks = outputs.chunks_mut(BLOCK * width).zip(steps.chunks_mut(BLOCK * width));
+            for (block, (outputs, steps)) in blocks.enumerate() {
+                let first = number * part + block * BLOCK;
+                let records = first..first + outputs.len() / width;
+                for round in &rounds {
+                    steps.iter_mut().for_each(|step| *step *= momentum);
+                    add_leaf_values(codes, round, &records, steps, width);
+                    outputs.iter_mut().zip(&*steps).for_each(|(out, step)| *out += *step);
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            let (mut parts, compute) = (parts.enumerate(), &compute);
+            let own = parts.next();
+            parts.for_each(|part| _ = scope.spawn(move || compute(part)));
+            own.into_iter().for_each(compute);
+        });
+    }
+}
+
+/// Whether `all` starts with `prefix`, bit for bit. Comparing bytes is several times as fast as comparing floats.
+fn begins_with(all: &[f32], prefix: &[f32]) -> bool {
+    bytemuck::cast_slice::<f32, u8>(all).starts_with(bytemuck::cast_slice(prefix))
+}
+
+/// Adds the trees' leaf values for these records to `sums`.
+fn add_leaf_values(
+    codes: &BinnedTable,
+    trees: &[(Vec<Split>, &[f32])],
+    records: &Range<usize>,
+    sums: &mut [f32],
+    width: usize,
+) {
+    let mut leaves = Vec::new();
+    for (splits, values) in trees {
+        codes.leaves_of_range(splits, records.clone(), &mut leaves);
+        if width == 1 {
+            let added = leaves.iter().map(|leaf| values[usize::from(*leaf)]);
+            sums.iter_mut().zip(added).for_each(|(sum, value)| *sum += value);
+            continue;
+        }
+        for (sums, leaf) in sums.chunks_exact_mut(width).zip(&leaves) {
+            let own = &values[usize::from(*leaf) * width..];
+            sums.iter_mut().zip(own).for_each(|(sum, value)| *sum += value);
+        }
+    }
+}

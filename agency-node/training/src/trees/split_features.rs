@@ -1,0 +1,42 @@
+//! Features in which a forest's predictions are approximately linear; see [`Trees::attribution_splits`].
+
+use tributary_job::family::Trees;
+use tributary_job::family::trees::{Forest, Split};
+use tributary_job::spec::DataSpec;
+
+use super::binned::BinnedTable;
+use super::{TreesTrainer, forest};
+use crate::batch::Rows;
+use crate::reference::LastLayer;
+use crate::trainer::{Trainer as _, TrainerError};
+
+/// Returns each record's side (1 or -1) of the forest's most recent splits, and its prediction.
+///
+/// # Errors
+/// As [`Trainer::predict`](crate::Trainer::predict).
+pub(crate) fn last_splits(
+    (trees, data): (&Trees, &DataSpec),
+    parameters: &[f32],
+    features: Rows<'_>,
+) -> Result<LastLayer, TrainerError> {
+    let probabilities = TreesTrainer::new(trees, data).predict(parameters, features)?;
+    let forest = forest(trees, data.output_width(), parameters)?;
+    let (splits, width) =
+        (recent_splits(&forest, trees.attribution_splits()), trees.attribution_splits());
+    let (codes, mut inputs) =
+        (BinnedTable::from_rows(trees, features), vec![0.0; features.len() * width]);
+    for (record, inputs) in inputs.chunks_exact_mut(width.max(1)).enumerate() {
+        for (input, split) in inputs.iter_mut().zip(&splits) {
+            let (column, right) = (split.column, &split.right);
+            let is_right = right.get(codes.bin(record as u32, column)) == Some(&true);
+            *input = if is_right { 1.0 } else { -1.0 };
+        }
+    }
+    Ok(LastLayer { inputs, width, probabilities })
+}
+
+/// Returns up to `count` splits of the most recent trees.
+fn recent_splits(forest: &Forest<'_>, count: usize) -> Vec<Split> {
+    let trees = (0..forest.grown()).rev();
+    trees.flat_map(|number| forest.tree(number).0).take(count).collect()
+}

@@ -1,0 +1,158 @@
+//! The `aggregator study` command (alias `access`), which requests access to a dataset and shows the agencies'
+//! decisions.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow};
+use clap::Subcommand;
+use tributary_control_plane::studies::default_end_date;
+use tributary_control_plane::unix_now;
+use tributary_control_plane::view::LOCAL;
+use tributary_job::catalogue::{Study, StudyRequester};
+use tributary_process::eprintln_hint;
+use tributary_render::format_sections;
+use tributary_value::calendar::format_utc_date;
+
+use crate::output;
+use crate::target::TargetArgs;
+
+/// The template that `--new` prints.
+const EXAMPLE: &str = include_str!("../../../../deploy/config/study.toml");
+
+/// The template's end date, which is replaced by a date half a year ahead.
+const EXAMPLE_DAY: &str = "2027-06-30";
+
+/// Ask agencies for access to a dataset, and track their decisions.
+#[derive(Debug, Subcommand)]
+pub enum StudyCommand {
+    /// Send a study to the agencies that have its dataset. Prints the study's hash as the last line.
+    ///
+    /// A data steward at each agency decides on it once. Jobs and queries then name the study, with `--study`.
+    Request {
+        /// The study, TOML; `--new` prints one to fill in.
+        #[arg(value_name = "STUDY.toml", required_unless_present = "new")]
+        file: Option<PathBuf>,
+        /// Print a file to fill in. Nothing is sent.
+        #[arg(long, conflicts_with = "file")]
+        new: bool,
+        /// The study's project, or `none`. Default: the project in the file, or your only matching project.
+        #[arg(long)]
+        project: Option<String>,
+    },
+    /// Show a study with each agency's decision. Without STUDY, show all open studies.
+    Status {
+        /// The study's hash, or a prefix of it.
+        study: Option<String>,
+        /// Print JSON: one object, or an array without STUDY.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Close one of your studies before its end date, so that no new job or query can use it.
+    ///
+    /// Waiting and running jobs continue. When they have finished, the agencies are notified that the study has ended.
+    Close {
+        /// The study's hash, or a prefix of it.
+        study: String,
+    },
+    /// List the studies, newest first, a line each.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+impl StudyCommand {
+    pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+        match self {
+            Self::Request { file, project, .. } => match file {
+                Some(file) => request(target, &file, project).await,
+                None => {
+                    print!("{}", example());
+                    Ok(())
+                }
+            },
+            Self::Status { study: Some(study), json } => {
+                let status = target.open().await?.study(&study).await?;
+                output::print_item(json, &status, &status.sections())
+            }
+            Self::Status { study: None, json } => {
+                let mut studies = target.open().await?.studies().await?;
+                studies.retain(|study| !study.is_over);
+                output::print_list(json, &studies, |study| format_sections(&study.sections()))
+            }
+            Self::Close { study } => {
+                let mut client = target.open().await?;
+                let study = client.study(&study).await?;
+                client
+                    .close_study(&study.hash)
+                    .await?
+                    .iter()
+                    .for_each(|note| eprintln_hint!("{note}"));
+                println!("study {} is closed: {}", study.short_hash(), study.study.title);
+                Ok(())
+            }
+            Self::List { json } => {
+                let studies = target.open().await?.studies().await?;
+                output::print_list(json, &studies, |study| study.to_line() + "\n")
+            }
+        }
+    }
+}
+
+async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> anyhow::Result<()> {
+    let (mut study, mut client) = (read_study(file)?, target.open().await?);
+    let wanted = project.or(study.project.take());
+    let project = client.choose_project(wanted.as_deref(), &study.dataset, &study.agencies).await?;
+    study.project = project.map(|status| status.project.name);
+    // The aggregator fills in the requester.
+    let text = toml::to_string(&Study { asked: StudyRequester::default(), ..study })?;
+    let (hash, notes) = client.request_access(&text).await?;
+    notes.iter().for_each(|note| eprintln_hint!("{note}"));
+    println!("{hash}");
+    Ok(())
+}
+
+/// Reads a study file. It is validated locally so that all errors can be reported; a remote error holds only one line.
+fn read_study(file: &Path) -> anyhow::Result<Study> {
+    let text = tributary_files::read_text(file).context("reading the study")?;
+    let asked = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
+    let shown = file.display();
+    Study::from_toml(&text, asked).map_err(|error| {
+        anyhow!("{shown}: {error}\n`aggregator study request --new` prints a study to fill in")
+    })
+}
+
+fn example() -> String {
+    EXAMPLE.replace(EXAMPLE_DAY, &default_end_date())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_to_fill_in_is_a_study_that_is_not_over() {
+        let asked =
+            StudyRequester { by: "researcher/ada".to_owned(), on: format_utc_date(unix_now()) };
+        let study = Study::from_toml(&example(), asked).unwrap();
+        assert!(EXAMPLE.contains(EXAMPLE_DAY) && study.until > study.asked.on);
+    }
+
+    #[test]
+    fn what_is_no_study_is_refused_with_where_to_get_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("study");
+        let said = |content: &[u8]| {
+            std::fs::write(&file, content).unwrap();
+            read_study(&file).map_err(|error| format!("{error:#}"))
+        };
+        // As editors on Windows write it.
+        let marked = format!("\u{feff}{}", example().replace('\n', "\r\n"));
+        assert!(said(marked.as_bytes()).is_ok());
+        let table = said(b"title,purpose,dataset\nReturns,Find out,visits\n").unwrap_err();
+        assert!(table.contains("line 1") && table.contains("--new"), "{table}");
+        let spreadsheet = said(b"PK\x03\x04\xff").unwrap_err();
+        assert!(spreadsheet.contains("is not UTF-8 text"), "{spreadsheet}");
+    }
+}

@@ -1,0 +1,284 @@
+//! Queue positions, and the operations that hold, resume, prioritise and retire jobs. Local and remote calls share this
+//! code, and their role is checked before they reach it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use tributary_store::{JobState, QueuedJob, Store, StoreError, Topic};
+use tributary_transport::Member;
+use tributary_wire::control::Arrangement;
+
+use crate::audit::{Actor, AuditEvent};
+use crate::error::OperationError;
+use crate::jobs::status::{JobStatus, describe_write_failure};
+use crate::jobs::{StoredJob, job_list, job_names};
+use crate::unix_now;
+use crate::view::{JobVisibility, View};
+
+/// The number and interval of polls for the scheduler's first decision on a new job.
+const INITIAL_STATUS_POLLS: (u32, Duration) = (15, Duration::from_millis(100));
+
+/// A snapshot of the queue, filtered for one viewer.
+#[derive(Debug, Default)]
+pub struct QueuePositions {
+    queue: Vec<QueuedJob>,
+    retired: BTreeSet<String>,
+    /// By job, the values of which an object is lost.
+    lost: BTreeMap<String, Vec<String>>,
+    /// Jobs that cannot store a round now, with the cause.
+    stalled: BTreeMap<String, String>,
+    /// Agencies whose nodes refuse to connect until the agency intervenes, with the time at which that began.
+    refusing_since: BTreeMap<String, i64>,
+    visibility: JobVisibility,
+}
+
+impl QueuePositions {
+    /// Loads the snapshot. Call this after loading the jobs, so that it can redact every job that their messages name.
+    ///
+    /// # Errors
+    /// From the store.
+    pub async fn load(view: &View) -> Result<Self, StoreError> {
+        let store = view.store();
+        let retired = store.retired_jobs().await?.into_iter().collect();
+        let mut queue = store.queue().await?;
+        let trains = queue.iter().any(|queued| queued.state == JobState::Training);
+        let stalled = if trains { store.stalled_jobs().await? } else { BTreeMap::new() };
+        let away = if trains { store.outdated_ledgers().await? } else { BTreeMap::new() };
+        let visibility = view.job_visibility().await?;
+        queue.retain(|queued| visibility.is_visible(&queued.id));
+        let mut lost = BTreeMap::<_, Vec<_>>::new();
+        for object in store.lost_objects().await? {
+            let (what, values) = (object.value(), lost.entry(object.job).or_default());
+            if values.last() != Some(&what) {
+                values.push(what);
+            }
+        }
+        Ok(Self { queue, retired, lost, stalled, refusing_since: away, visibility })
+    }
+
+    /// Returns a job's status with its queue position, but without its project.
+    pub fn status(&self, job: &StoredJob) -> JobStatus {
+        self.status_with_topic(job, job.topic(), None)
+    }
+
+    /// Returns a job's status from a known topic and project, which avoids parsing thousands of specifications for a
+    /// list.
+    pub fn status_with_topic(
+        &self,
+        job: &StoredJob,
+        topic: Topic,
+        project: Option<String>,
+    ) -> JobStatus {
+        let mut status = JobStatus::with_topic(job, topic);
+        status.retired = self.retired.contains(&job.id);
+        status.project = project;
+        status.lost_objects = self.lost.get(&job.id).cloned().unwrap_or_default();
+        status.texts_mut().for_each(|text| *text = self.visibility.redact(text));
+        status.mark_refusing_agencies(&self.refusing_since);
+        if let Some(cause) = self.stalled.get(&job.id).filter(|_| job.state == JobState::Training) {
+            status.mark_stalled(&describe_write_failure(cause));
+        }
+        let position = self.queue.iter().position(|queued| queued.id == job.id);
+        let Some(position) = position.filter(|_| job.state == JobState::Waiting) else {
+            return status;
+        };
+        status.held = self.queue.get(position).is_some_and(|queued| queued.held);
+        // A query does not wait for training jobs. Its wait reason explains when it will start.
+        if !status.held && !job.is_known_query() {
+            let running = self.queue.iter().filter(|other| other.state == JobState::Training);
+            let earlier = self.queue.iter().take(position);
+            let earlier = earlier.filter(|other| other.state == JobState::Waiting && !other.held);
+            status.before = running.chain(earlier).map(|other| other.id.clone()).collect();
+        }
+        status
+    }
+}
+
+/// Returns the status of every visible job, oldest first.
+///
+/// # Errors
+/// From the store.
+pub async fn statuses(view: &View) -> Result<Vec<JobStatus>, OperationError> {
+    let listed = job_list::list_jobs(view).await?.into_iter();
+    let mut listed: HashMap<_, _> = listed.map(|job| (job.id, (job.topic, job.project))).collect();
+    let (jobs, positions) = (view.jobs().await?, QueuePositions::load(view).await?);
+    // A job submitted between the two reads appears in the next listing.
+    let status = |job: &StoredJob| {
+        let (topic, project) = listed.remove(&job.id)?;
+        Some(positions.status_with_topic(job, topic, project))
+    };
+    Ok(jobs.iter().filter_map(status).collect())
+}
+
+/// Returns the status of one job.
+///
+/// # Errors
+/// As [`resolve_job`](crate::jobs::job_names::resolve_job).
+pub async fn status(view: &View, id: &str) -> Result<JobStatus, OperationError> {
+    status_of(view, &job_names::resolve_job(view, id).await?).await
+}
+
+/// The status of a job that was read through this view.
+///
+/// # Errors
+/// From the store.
+pub async fn status_of(view: &View, job: &StoredJob) -> Result<JobStatus, OperationError> {
+    let project = view.store().project_of(&job.id).await?;
+    Ok(JobStatus { project, ..QueuePositions::load(view).await?.status(job) })
+}
+
+/// Returns notes on why a newly queued job is waiting. There are none if it starts, or if the scheduler has not decided
+/// within the polling time.
+///
+/// # Errors
+/// From the store.
+pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, OperationError> {
+    for _ in 0..INITIAL_STATUS_POLLS.0 {
+        tokio::time::sleep(INITIAL_STATUS_POLLS.1).await;
+        match view.store().job_state(id).await? {
+            Some((JobState::Waiting, reason)) if reason.is_empty() => {}
+            Some((JobState::Waiting, reason)) => {
+                let reason = view.job_visibility().await?.redact(&reason);
+                let mut notes = vec![format!("note: the job is waiting: {reason}")];
+                let before = status(view, id).await?.before;
+                if !before.is_empty() {
+                    notes.push(format!("note: ahead of it in the queue: {}", before.join(", ")));
+                }
+                return Ok(notes);
+            }
+            _ => break,
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Holds, resumes, prioritises or retires a job. If `required_owner` is set, the job must belong to that member and
+/// cannot be prioritised.
+///
+/// # Errors
+/// [`OperationError::Refused`] if the job is not waiting (or, to be retired, has not ended), or belongs to another
+/// user.
+pub async fn arrange_job(
+    store: &Store,
+    id: &str,
+    arrangement: Arrangement,
+    required_owner: Option<&Member>,
+    actor: &Actor,
+) -> Result<(), OperationError> {
+    let job = job_names::resolve_job(&View::for_caller(store, required_owner), id).await?;
+    let id = job.id.as_str();
+    if let Some(member) = required_owner {
+        if job.submitter != member.to_string() {
+            let problem =
+                format!("job {id} was submitted by {}; ask them, or an operator", job.submitter);
+            return Err(OperationError::Refused(problem));
+        }
+        if arrangement == Arrangement::First {
+            let problem = "only an operator can move a job ahead of other users' jobs";
+            return Err(OperationError::Refused(problem.to_owned()));
+        }
+    }
+    let done = match arrangement {
+        Arrangement::Hold => store.hold(id, true).await?,
+        Arrangement::Release => store.hold(id, false).await?,
+        Arrangement::First => store.put_first(id).await?,
+        Arrangement::Retire => store.retire(id, unix_now()).await?,
+    };
+    if !done {
+        let wanted = match arrangement {
+            Arrangement::Retire => {
+                "only a job that has ended can be retired (`aggregator job cancel` ends one)"
+            }
+            _ => "only a waiting job has a place in the queue",
+        };
+        return Err(OperationError::Refused(format!("job {id} is {}: {wanted}", job.state)));
+    }
+    // The audit log keeps the value that earlier releases wrote.
+    let how = if arrangement == Arrangement::Release {
+        "released"
+    } else {
+        describe_arrangement(arrangement)
+    };
+    tracing::info!(job = %id, how, "job arranged");
+    Ok(actor.log_event(store, AuditEvent::JobArranged { job: job.id.clone(), how }).await?)
+}
+
+/// Returns the description of an action for messages and the audit log.
+pub fn describe_arrangement(arrangement: Arrangement) -> &'static str {
+    match arrangement {
+        Arrangement::Hold => "held back",
+        Arrangement::Release => "resumed",
+        Arrangement::First => "first in the queue",
+        Arrangement::Retire => "retired",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+    use tributary_secagg::Identity;
+    use tributary_store::{Commit, Store};
+
+    #[tokio::test]
+    async fn a_status_says_who_goes_first_and_each_does_what_it_may() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        for (id, submitter, at) in
+            [("a", "local", 1), ("b", "researcher/ada", 2), ("c", "researcher/bob", 3)]
+        {
+            store.submit(id, "toy", "spec", submitter, at, None).await.unwrap();
+        }
+        let training = Some((JobState::Training, String::new()));
+        store.commit("a", &Commit { state: training, ..Commit::default() }).await.unwrap();
+        let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
+        let before = async |id: &str| status(&View::whole(&store), id).await.unwrap().before;
+        assert_eq!(before("c").await, ["a", "b"]);
+        assert!(before("a").await.is_empty(), "it runs");
+
+        let ada: Member = "researcher/ada".parse().unwrap();
+        let own = async |id: &str, how| arrange_job(&store, id, how, Some(&ada), &actor).await;
+        own("b", Arrangement::Hold).await.unwrap();
+        let refused = own("c", Arrangement::Hold).await.unwrap_err().to_string();
+        assert!(refused.contains("researcher/bob"), "{refused}");
+        let refused = own("b", Arrangement::First).await.unwrap_err().to_string();
+        assert!(refused.contains("operator"), "{refused}");
+        assert!(status(&View::whole(&store), "b").await.unwrap().held);
+        assert_eq!(before("c").await, ["a"]);
+
+        let any = async |id: &str, how| arrange_job(&store, id, how, None, &actor).await;
+        any("b", Arrangement::Release).await.unwrap();
+        any("c", Arrangement::First).await.unwrap();
+        assert_eq!(before("b").await, ["a", "c"]);
+        let refused = any("a", Arrangement::Hold).await.unwrap_err().to_string();
+        assert!(refused.contains("a is training"), "{refused}");
+        assert!(any("c", Arrangement::Retire).await.is_err(), "it is not over");
+        let over = Some((JobState::Done, String::new()));
+        store.commit("a", &Commit { state: over, ..Commit::default() }).await.unwrap();
+        any("a", Arrangement::Retire).await.unwrap();
+        let retired: Vec<_> =
+            statuses(&View::whole(&store)).await.unwrap().iter().map(|s| s.retired).collect();
+        assert_eq!(retired, [true, false, false]);
+    }
+
+    #[tokio::test]
+    async fn a_job_stands_still_while_its_process_reports_an_outage() {
+        use tributary_store::{Outage, OutageKind};
+        use tributary_wire::reasons::PauseReason;
+
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        store.submit("a", "toy", "spec", "local", 1, None).await.unwrap();
+        let training = Some((JobState::Training, String::new()));
+        store.commit("a", &Commit { state: training, ..Commit::default() }).await.unwrap();
+        let (process, problem) = (String::new(), "s3://secret-place: refused".to_owned());
+        let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
+        store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();
+        let JobStatus { step, pause_reason, .. } = status(&View::whole(&store), "a").await.unwrap();
+        assert_eq!(pause_reason, Some(PauseReason::StoreUnavailable));
+        assert!(step.starts_with("stands still") && step.contains("object store"), "{step}");
+        assert!(!step.contains("secret-place"), "{step}");
+        store.end_outage("").await.unwrap();
+        assert_eq!(status(&View::whole(&store), "a").await.unwrap().step, "");
+    }
+}

@@ -1,0 +1,68 @@
+//! Finds an earlier job with the same query. A query job's name is derived from the query and its agencies, so the
+//! search is by name.
+
+use tributary_job::Manifest;
+use tributary_store::JobState;
+
+use super::{MIN_AGENCIES, MissingAgencies, PreparedQuery, QueryRefusal};
+use crate::jobs::status::JobStatus;
+
+/// An earlier job with the same query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EarlierQuery {
+    /// Its identifier.
+    pub job: String,
+    /// The agencies that it asks.
+    pub agencies: Vec<String>,
+    /// The refusals that led to this set of agencies.
+    pub refused: Vec<QueryRefusal>,
+    /// Whether it is done.
+    pub is_done: bool,
+}
+
+/// Searches `jobs`, given oldest first, for a finished or active job with the same query. It tries all eligible
+/// agencies and then the connected ones, each also without agencies that refused earlier.
+pub fn find_earlier_query(prepared: &PreparedQuery, jobs: &[JobStatus]) -> Option<EarlierQuery> {
+    let everybody = prepared.agencies.iter().map(|agency| agency.name.clone()).collect();
+    [everybody, prepared.connected_agencies()]
+        .into_iter()
+        .find_map(|agencies| find_for_agencies(prepared, agencies, jobs))
+}
+
+fn find_for_agencies(
+    prepared: &PreparedQuery,
+    mut agencies: Vec<String>,
+    jobs: &[JobStatus],
+) -> Option<EarlierQuery> {
+    let mut refused = Vec::new();
+    while agencies.len() >= MIN_AGENCIES {
+        let name = prepared.job(&agencies).ok()?.name;
+        // The newest first.
+        let same: Vec<&JobStatus> = jobs.iter().rev().filter(|job| job.name == name).collect();
+        // The answer of an archived job cannot be read here any more.
+        let done = same.iter().find(|job| job.state == JobState::Done && job.archived_at.is_none());
+        if let Some(job) = done.or_else(|| same.iter().find(|job| is_progressing(job))) {
+            let (job, is_done) = (job.id.clone(), job.state == JobState::Done);
+            return Some(EarlierQuery { job, agencies, refused, is_done });
+        }
+        let refusal = QueryRefusal::from_status(same.first()?).filter(|r| !r.is_about_study())?;
+        agencies.retain(|agency| *agency != refusal.agency);
+        refused.push(refusal);
+    }
+    None
+}
+
+/// Whether a manifest belongs to the job with this identifier. Its nonce must be the identifier, and a query's name
+/// must match its content and agencies.
+pub fn is_manifest_of(manifest: &Manifest, job: &str) -> bool {
+    let spec = &manifest.spec;
+    manifest.nonce == job && job.starts_with(&spec.name) && !spec.has_name_of_another_query()
+}
+
+/// Whether a job can be expected to produce an answer.
+fn is_progressing(job: &JobStatus) -> bool {
+    match job.state {
+        JobState::Waiting => MissingAgencies::from_status(job).is_none() && !job.held,
+        state => state == JobState::Training,
+    }
+}

@@ -1,0 +1,448 @@
+//! A compiled query with the agencies that can answer it, and the reasons for omitting the others.
+
+use std::fmt;
+
+use anyhow::{Context, bail, ensure};
+use tributary_dp::Release;
+use tributary_job::catalogue::DatasetCard;
+use tributary_job::query::{Person, QuerySpec};
+use tributary_job::spec::DEFAULT_QUERY_SURVIVORS;
+use tributary_job::{JobSpec, Plan};
+use tributary_settings::nearest::nearest;
+use tributary_sql::{DELTA, Forecast, Options};
+
+use super::columns::Columns;
+use super::outliers::AcceptedBounds;
+use super::subject::Subject;
+use crate::catalogue::Entry;
+use crate::projects::ProjectStatus;
+use crate::studies::StudyStatus;
+
+/// Minimum number of agencies in a query. With two, one that colludes with the aggregator would learn the other's
+/// contribution.
+pub const MIN_AGENCIES: usize = 3;
+
+/// The default noise multiplier. It is also the starting point for deriving a multiplier from a target accuracy.
+pub const DEFAULT_NOISE: f64 = 20.0;
+
+/// How much noise an answer has.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Noise {
+    /// The noise multiplier: the standard deviation divided by the sensitivity.
+    Multiplier(f64),
+    /// The noise at which a count is accurate to this many rows with 95 % probability.
+    Within(f64),
+    /// The least noise with which all rounds of an analysis cost this epsilon.
+    Epsilon(f64),
+}
+
+impl Noise {
+    /// Validates a noise multiplier.
+    ///
+    /// # Errors
+    /// With the permitted range.
+    pub fn multiplier(multiplier: f64) -> Result<Self, &'static str> {
+        match (0.1..=1e6).contains(&multiplier) {
+            true => Ok(Self::Multiplier(multiplier)),
+            false => Err("from 0.1 to 1e6, since no agency answers without noise"),
+        }
+    }
+
+    /// Validates a target accuracy in rows.
+    ///
+    /// # Errors
+    /// With the permitted range.
+    pub fn within(rows: f64) -> Result<Self, &'static str> {
+        match rows.is_finite() && rows > 0.0 {
+            true => Ok(Self::Within(rows)),
+            false => Err("a number of rows above 0"),
+        }
+    }
+}
+
+/// The privacy unit of an agency's budget.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Protection {
+    /// Single rows.
+    Rows,
+    /// Persons with all of their rows.
+    Persons,
+}
+
+/// An agency that can be asked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Agency {
+    /// Its name.
+    pub name: String,
+    /// The declared number of rows.
+    pub records: u64,
+    /// Whether its node has no session now.
+    pub is_disconnected: bool,
+}
+
+/// An agency that has the table and is not asked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OmittedAgency {
+    /// Its name.
+    pub agency: String,
+    /// The reason for omitting the agency.
+    pub reason: String,
+}
+
+impl OmittedAgency {
+    fn new(entry: &Entry, why: impl Into<String>) -> Self {
+        Self { agency: entry.report.agency.to_string(), reason: why.into() }
+    }
+}
+
+impl fmt::Display for OmittedAgency {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.agency, self.reason)
+    }
+}
+
+/// A compiled query with its eligible and omitted agencies.
+#[derive(Debug, Clone)]
+pub struct PreparedQuery {
+    pub(super) dataset: String,
+    pub(super) query: QuerySpec,
+    /// Hash of the study under which it is asked.
+    pub(super) study: Option<String>,
+    /// The project in which it is asked.
+    pub(super) project: Option<String>,
+    /// The eligible agencies, sorted by name.
+    pub agencies: Vec<Agency>,
+    /// The omitted agencies.
+    pub left_out: Vec<OmittedAgency>,
+    /// Notes to show with the answer, one line each.
+    pub remarks: Vec<String>,
+    /// The dataset at the agencies that publish limits, without their cards.
+    pub(super) published: Vec<Entry>,
+}
+
+impl PreparedQuery {
+    /// Compiles a query and selects its agencies from the catalogue. In a project, only agencies that have joined are
+    /// eligible; under a study, only those that have approved it.
+    ///
+    /// # Errors
+    /// If the query, project or study is invalid, or no agency is eligible.
+    pub fn new(
+        project: Option<&ProjectStatus>,
+        study: Option<&StudyStatus>,
+        question: &dyn Subject,
+        catalogue: &[Entry],
+        person: Option<Person>,
+        noise: Noise,
+    ) -> anyhow::Result<Self> {
+        let table = question.table();
+        if let Some(project) = project {
+            ensure!(
+                !project.is_over,
+                "project {} has ended: {}",
+                project.name(),
+                project.summary()
+            );
+        }
+        if let Some(study) = study {
+            let (short, about) = (study.short_hash(), &study.study.dataset);
+            ensure!(!study.is_over, "study {short} has ended: {}", study.summary());
+            ensure!(
+                about.eq_ignore_ascii_case(table),
+                "study {short} is about {about}, and the query about {table}"
+            );
+        }
+        let is_wanted = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
+        let mut entries: Vec<&Entry> = catalogue.iter().filter(is_wanted).collect();
+        entries.sort_by(|a, b| a.report.agency.as_str().cmp(b.report.agency.as_str()));
+        let dataset = entries.first().map(|entry| entry.report.dataset.to_string());
+        let dataset = dataset.with_context(|| unknown_table_message(table, catalogue))?;
+        let mut left_out = Vec::new();
+        let mut cards: Vec<(&Entry, &DatasetCard)> = Vec::new();
+        for entry in entries {
+            let agency = entry.report.agency.as_str();
+            let exclusion = project.and_then(|project| project.exclusion_reason(agency, &dataset));
+            let exclusion =
+                exclusion.or_else(|| study.and_then(|study| study.exclusion_reason(agency)));
+            match (exclusion, &entry.card) {
+                (Some(why), _) => left_out.push(OmittedAgency::new(entry, why)),
+                (None, Some(card)) => cards.push((entry, card)),
+                (None, None) => {
+                    left_out.push(OmittedAgency::new(entry, "it has published no card"))
+                }
+            }
+        }
+        if cards.is_empty() {
+            // Otherwise compilation would report a misleading unknown column.
+            bail!(too_few_message(0, &dataset, left_out.iter().map(OmittedAgency::to_string)));
+        }
+        let protection = Protection::from_cards(&dataset, &cards, person.is_some())?;
+        cards.retain(|(entry, card)| {
+            let fits = card.facts.unit == protection.unit();
+            if !fits {
+                let (card_unit, query_unit) = (&card.facts.unit, protection.unit());
+                let why = format!(
+                    "its budget protects each {card_unit}, and this query each {query_unit}"
+                );
+                left_out.push(OmittedAgency::new(entry, why));
+            }
+            fits
+        });
+        let all: Vec<&DatasetCard> = cards.iter().map(|(_, card)| *card).collect();
+        let usual = AcceptedBounds::from_cards(&all, question.columns());
+        cards.retain(|(entry, card)| {
+            let exceeded = usual.exceeded_by(card);
+            left_out.extend(exceeded.map(|name| {
+                let why =
+                    format!("the bounds of {name} on its card are far beyond those of others");
+                OmittedAgency::new(entry, why)
+            }));
+            exceeded.is_none()
+        });
+
+        let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
+        let noise_multiplier = match noise {
+            Noise::Multiplier(multiplier) => multiplier,
+            Noise::Within(_) | Noise::Epsilon(_) => DEFAULT_NOISE,
+        };
+        let options = Options { noise_multiplier, person, ..Options::default() };
+        let (query, remarks) = question.compile(&cards, &options)?;
+        let mut agencies = Vec::new();
+        for (entry, card) in cards {
+            let exclusion =
+                query.sources().into_iter().find_map(|name| columns.exclusion_reason(card, name));
+            match exclusion {
+                Some(why) => left_out.push(OmittedAgency::new(entry, why)),
+                None => agencies.push(Agency {
+                    name: entry.report.agency.to_string(),
+                    records: entry.report.declared_records,
+                    is_disconnected: entry.report.away,
+                }),
+            }
+        }
+        let study = study.map(|study| study.hash.clone());
+        let project = project.map(|project| project.name().to_owned());
+        let published =
+            catalogue.iter().filter(is_wanted).filter(|entry| entry.report.limits.is_some());
+        let published =
+            published.map(|entry| Entry { report: entry.report.clone(), card: None }).collect();
+        let prepared =
+            Self { dataset, query, study, project, agencies, left_out, remarks, published };
+        match noise {
+            Noise::Multiplier(_) => Ok(prepared),
+            Noise::Within(rows) => prepared.with_accuracy(rows),
+            Noise::Epsilon(epsilon) => prepared.calibrated_for(epsilon),
+        }
+    }
+
+    /// Omits these agencies. Returns whether any of them was eligible.
+    pub fn leave_out(&mut self, agencies: &[String], why: &str) -> bool {
+        let before = self.agencies.len();
+        for agency in agencies {
+            self.agencies.retain(|known| known.name != *agency);
+            self.left_out.push(OmittedAgency { agency: agency.clone(), reason: why.to_owned() });
+        }
+        self.agencies.len() < before
+    }
+
+    /// Leaves out the connected agencies whose published limits refuse the query, and returns whether there were any.
+    /// The others may then be too few for their own limits, so callers repeat it.
+    pub fn leave_out_refusing(&mut self) -> bool {
+        if self.published.is_empty() {
+            return false;
+        }
+        let connected = self.connected_agencies();
+        let (Ok(spec), Ok(plan)) = (self.job(&connected), self.plan(&connected)) else {
+            return false;
+        };
+        let refusing = crate::planning::forecast::refusing(&spec, &plan, &self.published);
+        for (agency, why) in &refusing {
+            self.leave_out(std::slice::from_ref(agency), &format!("it would refuse: {why}"));
+        }
+        !refusing.is_empty()
+    }
+
+    /// Returns the names of the eligible agencies that are connected.
+    pub fn connected_agencies(&self) -> Vec<String> {
+        let connected = self.agencies.iter().filter(|agency| !agency.is_disconnected);
+        connected.map(|agency| agency.name.clone()).collect()
+    }
+
+    /// Sets the noise so that a count is accurate to `rows` rows.
+    fn with_accuracy(mut self, rows: f64) -> anyhow::Result<Self> {
+        let connected = self.connected_agencies();
+        let wide = self.forecast(&connected)?.count;
+        let multiplier = self.query.noise_multiplier * rows / wide;
+        ensure!(
+            (0.1..=1e6).contains(&multiplier),
+            UnreachableAccuracy { rows, multiplier, usual_rows: wide }
+        );
+        // Round to three digits without exceeding the requested noise.
+        let digits = format!("{:.2e}", 0.995 * multiplier);
+        self.query.noise_multiplier = digits.parse().unwrap_or(multiplier).max(0.1);
+        Ok(self)
+    }
+
+    /// Returns the same analysis with the least noise at which it costs this epsilon.
+    fn calibrated_for(mut self, epsilon: f64) -> anyhow::Result<Self> {
+        let connected = self.connected_agencies();
+        self.query.noise_multiplier =
+            self.job(&connected)?.noise_for_epsilon(&self.declared(&connected), epsilon)?;
+        Ok(self)
+    }
+
+    /// The job that asks these agencies.
+    ///
+    /// # Errors
+    /// If they are too few, or the query is too large.
+    pub fn job(&self, agencies: &[String]) -> anyhow::Result<JobSpec> {
+        if agencies.len() < MIN_AGENCIES {
+            bail!(too_few_message(agencies.len(), &self.dataset, self.omission_reasons(agencies)));
+        }
+        let job = JobSpec::from_query(self.query.clone(), &self.dataset, agencies, DELTA)?;
+        let job = match &self.project {
+            Some(project) => job.in_project(project)?,
+            None => job,
+        };
+        match &self.study {
+            Some(study) => Ok(job.under_study(study)?),
+            None => Ok(job),
+        }
+    }
+
+    /// Returns one line for each agency that has the table but is not in `asked`, with the reason.
+    pub fn omission_reasons(&self, asked: &[String]) -> impl Iterator<Item = String> {
+        let away = self.agencies.iter().filter(|agency| agency.is_disconnected);
+        let away = away.filter(move |agency| !asked.contains(&agency.name));
+        let away = away.map(|agency| format!("{}: it is not connected", agency.name));
+        let left_out = self.left_out.iter().map(OmittedAgency::to_string);
+        left_out.chain(away)
+    }
+
+    /// Forecasts the query's privacy cost and accuracy with these agencies.
+    ///
+    /// # Errors
+    /// As [`PreparedQuery::job`].
+    pub fn forecast(&self, agencies: &[String]) -> anyhow::Result<Forecast> {
+        let release = self.release(agencies)?;
+        Ok(Forecast::new(&self.query, &release, agencies.len())?)
+    }
+
+    /// Returns the query's single release.
+    fn release(&self, agencies: &[String]) -> anyhow::Result<Release> {
+        self.plan(agencies)?.main().release().cloned().context("a query without noise")
+    }
+
+    /// Returns the plan of the job that asks these agencies.
+    ///
+    /// # Errors
+    /// As [`PreparedQuery::job`].
+    pub fn plan(&self, agencies: &[String]) -> anyhow::Result<Plan> {
+        Ok(Plan::expected(&self.job(agencies)?, &self.declared(agencies), false)?)
+    }
+
+    fn declared(&self, agencies: &[String]) -> Vec<u64> {
+        let records = |name: &String| {
+            let agency = self.agencies.iter().find(|agency| agency.name == *name);
+            agency.map_or(1, |agency| agency.records.max(1))
+        };
+        agencies.iter().map(records).collect()
+    }
+}
+
+impl Protection {
+    /// Returns `Persons` if a person column is named, and otherwise `Rows`. Fails if most cards protect persons and no
+    /// column is named.
+    fn from_cards(
+        dataset: &str,
+        cards: &[(&Entry, &DatasetCard)],
+        names_persons: bool,
+    ) -> anyhow::Result<Self> {
+        let persons = Self::are_mostly_persons(cards.iter().map(|(_, card)| *card));
+        if persons && !names_persons {
+            bail!(
+                "{dataset}: these agencies protect persons and not single rows. Name the column with the person identifier \
+                 (--person COLUMN): it is the one in their policies, and the contacts on their cards know it"
+            );
+        }
+        Ok(if names_persons { Self::Persons } else { Self::Rows })
+    }
+
+    /// Whether more of these cards are of agencies that protect persons than of those that protect rows.
+    fn are_mostly_persons<'a>(cards: impl Iterator<Item = &'a DatasetCard>) -> bool {
+        let units: Vec<&str> = cards.map(|card| card.facts.unit.as_str()).collect();
+        let count = |unit: Self| units.iter().filter(|known| **known == unit.unit()).count();
+        count(Self::Persons) > count(Self::Rows)
+    }
+
+    /// Returns the unit's name on dataset cards.
+    fn unit(self) -> &'static str {
+        match self {
+            Self::Rows => "record",
+            Self::Persons => "person",
+        }
+    }
+}
+
+/// Builds the message that too few agencies are eligible, with the reason for each omission.
+fn too_few_message(agencies: usize, dataset: &str, why: impl Iterator<Item = String>) -> String {
+    format!(
+        "{} can be asked about {dataset}, and a sum needs at least {MIN_AGENCIES}{}",
+        format_agency_count(agencies),
+        why.map(|line| format!("\n  {line}")).collect::<String>()
+    )
+}
+
+/// Whether a query on this table has to name the column with the person identifier.
+pub fn protects_persons(table: &str, catalogue: &[Entry]) -> bool {
+    let has_table = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
+    let cards = catalogue.iter().filter(has_table).filter_map(|entry| entry.card.as_ref());
+    Protection::are_mostly_persons(cards)
+}
+
+/// Returns a warning if a query has enough agencies to run, but fewer than most policies require.
+pub fn few_agencies_warning(agencies: usize) -> Option<String> {
+    let usual = usize::from(DEFAULT_QUERY_SURVIVORS);
+    (MIN_AGENCIES..usual).contains(&agencies).then(|| {
+        format!(
+            "only {agencies} agencies are asked, and most policies refuse sums over fewer than {usual} (`min_survivors`)"
+        )
+    })
+}
+
+/// Formats a count of agencies.
+pub fn format_agency_count(count: usize) -> String {
+    if count == 1 { "1 agency".to_owned() } else { format!("{count} agencies") }
+}
+
+/// Builds the message for an unknown table, suggesting a similar name.
+pub(super) fn unknown_table_message(table: &str, catalogue: &[Entry]) -> String {
+    let names = catalogue.iter().map(|entry| entry.report.dataset.as_str());
+    let meant = nearest(table, names).map(|meant| format!("; did you mean {meant}?"));
+    let meant = meant.unwrap_or_default();
+    format!(
+        "no agency has a dataset {table}{meant}. `aggregator catalogue search` lists the available datasets"
+    )
+}
+
+/// An accuracy that was asked for and that no permitted amount of noise gives.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[error("--within {}", self.problem())]
+pub struct UnreachableAccuracy {
+    /// The requested accuracy of a count, in rows.
+    rows: f64,
+    /// The noise multiplier that this would take.
+    multiplier: f64,
+    /// The accuracy of a count with the default noise, in rows.
+    usual_rows: f64,
+}
+
+impl UnreachableAccuracy {
+    /// The message without the name of the option, for a form.
+    pub fn problem(&self) -> String {
+        let Self { rows, multiplier, usual_rows } = self;
+        format!(
+            "{rows}: this needs a noise multiplier of {multiplier:.3}, and only 0.1 to 1e6 is possible. With \
+             {DEFAULT_NOISE} a count is exact to {usual_rows:.0} rows"
+        )
+    }
+}

@@ -1,0 +1,140 @@
+//! A query's answer, computed from its evidence and trusted only because of the round certificate.
+//!
+//! This module reads evidence files, and must stay independent of their source and of the caller.
+
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use tributary_evidence::RunDir;
+use tributary_evidence::replay::Replay;
+use tributary_job::JobSpec;
+use tributary_job::query::Answer;
+use tributary_secagg::VerifyingKey;
+use tributary_sql::Cost;
+use tributary_statistics::Outcome;
+
+use super::is_manifest_of;
+use crate::models::transfer::file_receiver::FileReceiver;
+
+/// An answer with the verified evidence behind it.
+pub struct VerifiedAnswer {
+    /// The job's identifier.
+    pub job: String,
+    /// The result.
+    pub content: AnswerContent,
+    replay: Replay,
+}
+
+/// The published result of a query or analysis.
+pub enum AnswerContent {
+    /// The answer to an SQL query.
+    Table(Answer),
+    /// The sums of a statistical analysis.
+    Analysis(Box<Outcome>),
+}
+
+impl VerifiedAnswer {
+    /// Verifies the evidence in a folder and computes the job's answer. `key` is the aggregator's public signing key.
+    ///
+    /// # Errors
+    /// If verification fails or the job has no answer.
+    pub fn read(evidence: &Path, job: &str, key: &VerifyingKey) -> anyhow::Result<Self> {
+        let run = RunDir::new(evidence);
+        let replay = Replay::verify(&run)?;
+        ensure!(
+            replay.job.roster().aggregator == *key,
+            "{job}: its evidence is signed with a key other than this aggregator's"
+        );
+        ensure!(
+            is_manifest_of(replay.job.manifest(), job),
+            "{job}: this is the evidence of another job: tell the agencies"
+        );
+        ensure!(
+            !replay.job.manifest().is_simulated(),
+            "{job}: its evidence is marked as a simulation: tell the agencies"
+        );
+        let content = match Outcome::from_job(&replay.job, &replay.state) {
+            Some(outcome) => Some(AnswerContent::Analysis(Box::new(outcome))),
+            None => replay.answer(&run)?.map(AnswerContent::Table),
+        };
+        let content = content.with_context(|| format!("{job} has no answer"))?;
+        Ok(Self { job: job.to_owned(), content, replay })
+    }
+
+    /// Like [`Self::read`], for evidence that arrives as a stream. It passes through a temporary folder.
+    ///
+    /// # Errors
+    /// If the transfer fails, or as [`Self::read`].
+    pub async fn receive(
+        evidence: FileReceiver,
+        job: &str,
+        key: &VerifyingKey,
+    ) -> anyhow::Result<Self> {
+        let folder = tempfile::tempdir().context("a folder for the evidence")?;
+        evidence.save_evidence(folder.path()).await?;
+        Self::read(folder.path(), job, key).map_err(|error| {
+            // The folder no longer exists when the message is read.
+            let place = format!("{}/", folder.path().display());
+            anyhow::Error::msg(format!("{error:#}").replace(&place, ""))
+        })
+    }
+
+    /// Returns the job's specification, with the query and its agencies.
+    pub fn spec(&self) -> &JobSpec {
+        self.replay.job.spec()
+    }
+
+    /// Describes which rows of each person are used, as a sentence with a leading space. Empty if rows per person are
+    /// not limited.
+    pub fn describe_person_limit(&self) -> String {
+        let person = self.spec().query.as_ref().and_then(|query| query.person.as_ref());
+        let person = person.filter(|person| person.records < u32::MAX);
+        let words = person.zip(self.replay.job.manifest().version().ok());
+        words.map(|(person, version)| format!(" {}.", person.describe(version))).unwrap_or_default()
+    }
+
+    /// Returns each agency's privacy cost for one attempt of a query, or for all rounds of an analysis.
+    ///
+    /// # Errors
+    /// From the accountant.
+    pub fn cost(&self) -> anyhow::Result<Option<Cost>> {
+        Ok(Cost::from_plan(self.replay.job.plan())?)
+    }
+
+    /// The day of the answer, by the aggregator's clock.
+    pub fn day(&self) -> &str {
+        self.replay.record.last_entry_at.split('T').next().unwrap_or_default()
+    }
+
+    /// The number of agencies in the sum.
+    pub fn survivor_count(&self) -> usize {
+        self.replay.record.rounds.last().map_or(0, |round| round.entry.survivors.len())
+    }
+
+    /// Returns the number of failed attempts before the successful one.
+    pub fn failed_attempts(&self) -> usize {
+        self.replay.record.aborts.len()
+    }
+
+    /// Describes how many agencies contributed and which dropped out. `all` is the number that have the table, and
+    /// defaults to the number queried.
+    pub fn describe_agencies(&self, all: Option<usize>) -> String {
+        let asked = &self.spec().agencies;
+        let survivors =
+            self.replay.record.rounds.last().into_iter().flat_map(|round| &round.entry.survivors);
+        let survivors: Vec<&String> = survivors.collect();
+        let dropouts = asked.iter().filter(|agency| !survivors.contains(agency));
+        let dropouts: Vec<&str> = dropouts.map(String::as_str).collect();
+        let (contributing, all) = (survivors.len(), all.unwrap_or(asked.len()));
+        let dropouts = match dropouts.as_slice() {
+            [] => String::new(),
+            [one] => format!(" ({one} took no part)"),
+            several => format!(" ({} took no part)", several.join(", ")),
+        };
+        if contributing == all {
+            format!("{all} agencies")
+        } else {
+            format!("{contributing} of {all} agencies{dropouts}")
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The outcome of waiting for a query: an answer, or the agencies that prevent one.
+
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use tributary_store::JobState;
+
+use super::refusals::restarted_agency;
+use super::{MissingAgencies, QueryRefusal};
+use crate::jobs::status::JobStatus;
+
+/// The time that a query waits for a newly disconnected agency before it is resubmitted without it.
+pub const RECONNECT_GRACE: Duration = Duration::from_secs(2);
+
+/// The outcome of waiting for a query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WaitOutcome {
+    /// The answer is available.
+    Done,
+    /// An agency refused the query.
+    Refused(QueryRefusal),
+    /// The query cannot start because agencies are missing.
+    Missing(MissingAgencies),
+    /// The query timed out before it started.
+    TimedOut(MissingAgencies),
+}
+
+impl WaitOutcome {
+    /// Derives the outcome from a job's status, or returns `None` to keep waiting. `is_late` states that the caller no
+    /// longer waits for missing agencies.
+    ///
+    /// # Errors
+    /// If the job failed for a reason that omitting agencies cannot fix.
+    pub fn from_status(status: &JobStatus, is_late: bool) -> anyhow::Result<Option<Self>> {
+        match status.state {
+            JobState::Done => Ok(Some(Self::Done)),
+            JobState::Failed => {
+                if let Some(agency) = restarted_agency(status) {
+                    bail!("no answer: {agency} restarted while the query was waiting: ask again");
+                }
+                let refused = QueryRefusal::from_status(status).map(Self::Refused);
+                let late = || MissingAgencies::from_timeout(status).map(Self::TimedOut);
+                let ended = refused.or_else(late);
+                ended.map(Some).with_context(|| format!("no answer: {}", status.reason))
+            }
+            JobState::Waiting | JobState::Training => {
+                Ok(MissingAgencies::from_status(status).filter(|_| is_late).map(Self::Missing))
+            }
+        }
+    }
+
+    /// Returns the agencies that prevented an answer, with the reason, or `None` on success.
+    pub fn blocking_agencies(&self) -> Option<(Vec<String>, String)> {
+        match self {
+            Self::Done => None,
+            Self::Refused(refused) => Some((vec![refused.agency.clone()], refused.to_string())),
+            Self::Missing(missing) | Self::TimedOut(missing) => {
+                Some((missing.agencies.clone(), missing.why.clone()))
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! A cache of verified job logs, so that reloading a page parses only the new lines.
+//!
+//! The earlier lines are hashed again each time, because tampering can be detected only by reading them. This module is
+//! independent of the pages.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::Context;
+use tributary_evidence::charges;
+use tributary_evidence::record::JobLogReader;
+use tributary_job::Job;
+use tributary_secagg::{VerifyingKey, hash};
+use tributary_store::Store;
+
+/// Maximum number of cached job logs.
+const MAX_CACHED_JOBS: usize = 8;
+
+/// The number of lines hashed per batch. It is small in tests, so that they cover several batches.
+const BATCH_LINES: u64 = if cfg!(test) { 2 } else { 256 };
+
+/// Verified logs by job identifier, most recently used first.
+#[derive(Debug, Default)]
+pub struct JobLogCache(Mutex<VecDeque<(String, VerifiedLog)>>);
+
+/// The verified prefix of a job log.
+#[derive(Debug, Default)]
+pub struct VerifiedLog {
+    /// The reader that holds the parsed log.
+    pub reader: JobLogReader,
+    /// Epsilon after each of its rounds.
+    pub spent: Vec<f64>,
+    /// The digest of the verified lines, computed by [`extend_digest`].
+    digest: [u8; 32],
+    /// The number of lines that the last access verified.
+    new_lines: usize,
+}
+
+/// Extends the digest `before` with `lines`.
+fn extend_digest(before: [u8; 32], lines: &[String]) -> [u8; 32] {
+    let next = |before: [u8; 32], line: &String| {
+        hash("tributary/portal/record/v1", &[&before, line.as_bytes()]).0
+    };
+    lines.iter().fold(before, next)
+}
+
+impl VerifiedLog {
+    /// Whether the stored log still starts with the verified lines.
+    async fn is_unchanged(&self, store: &Store, id: &str) -> anyhow::Result<bool> {
+        let (length, mut digest) = (self.reader.record().head.length, [0; 32]);
+        for first in (0..length).step_by(BATCH_LINES as usize) {
+            digest = extend_digest(
+                digest,
+                &store.job_log_range(id, first..length.min(first + BATCH_LINES)).await?,
+            );
+        }
+        Ok(digest == self.digest)
+    }
+}
+
+impl JobLogCache {
+    /// Brings a job's cached log up to date and passes it to `inspect`.
+    ///
+    /// # Errors
+    /// If the log fails verification, or from the store.
+    pub async fn with_log<T>(
+        &self,
+        store: &Store,
+        (id, job): (&str, &Job),
+        inspect: impl FnOnce(&VerifiedLog) -> T,
+    ) -> anyhow::Result<T> {
+        let mut cached = self.take(id).unwrap_or_default();
+        if !cached.is_unchanged(store, id).await? {
+            cached = VerifiedLog::default();
+        }
+        let length = cached.reader.record().head.length;
+        let lines = store.job_log_range(id, length..u64::MAX).await?;
+        (cached.digest, cached.new_lines) = (extend_digest(cached.digest, &lines), lines.len());
+        if length == 0 || !lines.is_empty() {
+            let key = VerifyingKey::from_hex(&job.manifest().aggregator_key);
+            let key = key.context("the manifest's key of the aggregator")?;
+            let (what, lines) = ("the job log", lines.join("\n"));
+            cached.reader = cached.reader.read_more(what, lines.as_bytes(), job.text(), &key.0)?;
+            cached.spent = charges::epsilon_by_round(cached.reader.record(), job.plan())?;
+        }
+        let found = inspect(&cached);
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // A concurrent request may have cached the same job.
+        all.retain(|(other, _)| other != id);
+        all.push_front((id.to_owned(), cached));
+        all.truncate(MAX_CACHED_JOBS);
+        Ok(found)
+    }
+
+    fn take(&self, id: &str) -> Option<VerifiedLog> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let place = all.iter().position(|(other, _)| other == id)?;
+        all.remove(place).map(|(_, cached)| cached)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_store::{Commit, JobState};
+
+    use super::*;
+    use crate::content::figures::tests::{begun, queued};
+
+    #[tokio::test]
+    async fn a_line_is_verified_once_and_a_later_change_is_still_seen() {
+        let dir = tempfile::tempdir().unwrap();
+        let whole = Store::open(&dir.path().join("whole.db")).await.unwrap();
+        begun(&whole, "runs", JobState::Training).await;
+        let manifest = whole.job("runs").await.unwrap().unwrap().manifest.unwrap();
+        let job = Job::from_canonical(&manifest).unwrap();
+        let lines: Vec<(u64, String)> = (0..).zip(whole.job_log("runs").await.unwrap()).collect();
+        let spent = async |records: &JobLogCache, lines: &[(u64, String)]| {
+            let dir = tempfile::tempdir().unwrap();
+            let store = Store::open(&dir.path().join("part.db")).await.unwrap();
+            queued(&store, "runs").await;
+            let commit = Commit { record: lines.to_vec(), ..Commit::default() };
+            store.commit("runs", &commit).await.unwrap();
+            records
+                .with_log(&store, ("runs", &job), |cached| (cached.spent.clone(), cached.new_lines))
+                .await
+        };
+        let (all, _) = spent(&JobLogCache::default(), &lines).await.unwrap();
+        let records = JobLogCache::default();
+        let (first, new) = spent(&records, &lines[..3]).await.unwrap();
+        assert_eq!((first.len(), all.len(), new), (1, 2, 3));
+        assert_eq!(spent(&records, &lines).await.unwrap(), (all.clone(), 1));
+        assert_eq!(spent(&records, &lines).await.unwrap(), (all, 0));
+        assert_eq!(spent(&records, &lines[..3]).await.unwrap(), (first, 3), "its end is gone");
+        // A line that was verified, and a new one.
+        for place in [2, 3] {
+            spent(&records, &lines[..3]).await.unwrap();
+            let mut changed = lines.clone();
+            changed[place].1 = lines[place].1.replace("\"millis\":0", "\"millis\":1");
+            let error = spent(&records, &changed).await.unwrap_err().to_string();
+            assert!(
+                error.contains(&format!("line {}: content does not match", place + 1)),
+                "{error}"
+            );
+        }
+    }
+}

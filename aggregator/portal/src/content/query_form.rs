@@ -1,0 +1,306 @@
+//! Runs a query from a form, through the same [`driver`] as `aggregator query`.
+
+use serde::Deserialize;
+use tokio::sync::Semaphore;
+use tributary_control_plane::api::caller::required_owner;
+use tributary_control_plane::catalogue::Entry;
+use tributary_control_plane::error::OperationError;
+use tributary_control_plane::jobs::status::JobStatus;
+use tributary_control_plane::jobs::{job_names, queue};
+use tributary_control_plane::projects::{self, ProjectStatus};
+use tributary_control_plane::query::driver::{
+    self, JobSource, NextStep, QueryBackend, QueryError, QueryRequest, Reuse,
+};
+use tributary_control_plane::query::{
+    DEFAULT_NOISE, Noise, PreparedQuery, UnreachableAccuracy, mixed_units, protects_persons,
+};
+use tributary_control_plane::studies::{self, StudyStatus};
+use tributary_control_plane::submission;
+use tributary_control_plane::view::View;
+use tributary_job::query::Person;
+use tributary_job::{JobSpec, Operation};
+use tributary_sql::{Forecast, ParsedQuery, Refusal};
+use tributary_store::JobState;
+
+use crate::request::error::{FieldError, PortalError};
+use crate::request::visitor::Visitor;
+
+/// Serialises submissions, so that after a double click the second request finds the first one's job.
+static SUBMISSIONS: Semaphore = Semaphore::const_new(1);
+
+/// The raw fields of the query form.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct QueryForm {
+    /// The SQL text.
+    pub sql: String,
+    /// The target accuracy of a count, in rows.
+    pub within: String,
+    /// The noise multiplier, as an alternative to `within`.
+    pub noise: String,
+    /// The column with the person identifier.
+    pub person: String,
+    /// The study's hash or a prefix of it, or [`ANY_STUDY`] to select a covering study.
+    pub study: String,
+    /// The project in which it is asked, or `none`; empty for the visitor's one project that fits.
+    pub project: String,
+}
+
+/// Stands for whichever of the visitor's studies covers the query, if one does.
+pub const ANY_STUDY: &str = "any";
+
+/// The result of previewing a query.
+pub enum QueryPreview {
+    /// An identical query was submitted before.
+    Known {
+        /// The earlier job's identifier.
+        job: String,
+        /// Whether its answer is available already.
+        is_done: bool,
+    },
+    /// The query is new and can be submitted.
+    New(Box<NewQuery>),
+}
+
+/// A query that is ready to be submitted.
+pub struct NewQuery {
+    /// The query's job.
+    pub spec: JobSpec,
+    /// The expected privacy cost and accuracy.
+    pub forecast: Forecast,
+    /// Agencies that have the dataset and are not asked, each with the reason.
+    pub omitted: Vec<String>,
+    /// Notes on the query, and warnings about columns with mixed units.
+    pub warnings: Vec<String>,
+}
+
+impl QueryForm {
+    fn noise(&self) -> Result<Noise, FieldError> {
+        // Unparsable input becomes NaN, which fails the range check.
+        let number = |text: &str| text.parse().unwrap_or(f64::NAN);
+        match (self.within.trim(), self.noise.trim()) {
+            ("", "") => Ok(Noise::Multiplier(DEFAULT_NOISE)),
+            ("", noise) => Noise::multiplier(number(noise))
+                .map_err(|problem| FieldError::new("noise", problem)),
+            (rows, "") => {
+                Noise::within(number(rows)).map_err(|problem| FieldError::new("within", problem))
+            }
+            _ => Err(FieldError::new(
+                "noise",
+                "it is derived from the accuracy in rows: fill in only one of them",
+            )),
+        }
+    }
+}
+
+/// Returns the study in `own` that covers a query's dataset and columns. If several do, it returns the one with the
+/// most approvals.
+pub fn covering_study<'a>(
+    own: &'a [StudyStatus],
+    form: &QueryForm,
+    entries: &[Entry],
+) -> Option<&'a StudyStatus> {
+    let question = ParsedQuery::parse(&form.sql).ok()?;
+    let covers = |status: &&StudyStatus| {
+        let study = &status.study;
+        if study.dataset != question.table() || !study.operations.iter().any(|kind| kind.is_query())
+        {
+            return false;
+        }
+        if study.columns.is_empty() {
+            return true;
+        }
+        let person = form.person.trim();
+        let column = (!person.is_empty()).then(|| Person { column: person.to_owned(), records: 1 });
+        let noise = Noise::Multiplier(DEFAULT_NOISE);
+        let prepared = PreparedQuery::new(None, Some(status), &question, entries, column, noise);
+        let job = prepared.and_then(|prepared| prepared.job(&prepared.connected_agencies()));
+        job.is_ok_and(|job| study.uncovered_columns(&job, Some(person)).is_empty())
+    };
+    own.iter().filter(covers).max_by_key(|status| status.approved().len())
+}
+
+/// Parses the form's query and selects its agencies.
+///
+/// # Errors
+/// If a field is invalid, or from the store.
+pub async fn prepare_query(
+    visitor: &Visitor,
+    form: &QueryForm,
+    entries: &[Entry],
+) -> Result<PreparedQuery, PortalError> {
+    let noise = form.noise()?;
+    let question =
+        ParsedQuery::parse(&form.sql).map_err(|refusal| query_field_error(refusal.into()))?;
+    let column = form.person.trim();
+    if column.is_empty() && protects_persons(question.table(), entries) {
+        let problem = "agencies protect persons in this dataset, and not single rows: name the column that identifies each person";
+        return Err(FieldError::new("person", problem).into());
+    }
+    let person = (!column.is_empty()).then(|| Person { column: column.to_owned(), records: 1 });
+    let study = Some(form.study.trim()).filter(|hash| !["", ANY_STUDY].contains(hash));
+    let project = Some(form.project.trim()).filter(|name| !name.is_empty());
+    let request = QueryRequest { question: &question, noise, person, study, project };
+    driver::prepare_query(&mut Backend::new(visitor), request, entries).await
+}
+
+/// Finds an earlier identical query, or else forecasts the cost of a new one.
+///
+/// # Errors
+/// If the query cannot run, or from the store.
+pub async fn preview_query(
+    visitor: &Visitor,
+    mut prepared: PreparedQuery,
+    entries: &[Entry],
+    reuse: Reuse,
+) -> Result<QueryPreview, PortalError> {
+    let mut backend = Backend::new(visitor);
+    let spec = match driver::next_step(&mut backend, &mut prepared, reuse).await? {
+        NextStep::Reuse(job) => {
+            return Ok(QueryPreview::Known {
+                is_done: job.source == JobSource::Stored,
+                job: job.id,
+            });
+        }
+        NextStep::Submit(spec) => *spec,
+    };
+    backend.check_access(&spec).await?;
+    let forecast = prepared.forecast(&spec.agencies).map_err(query_field_error)?;
+    let omitted = prepared.omission_reasons(&spec.agencies).collect();
+    let remarks = prepared.remarks.iter().cloned();
+    let warnings = remarks.chain(mixed_units(&spec, entries)).collect();
+    Ok(QueryPreview::New(Box::new(NewQuery { spec, forecast, omitted, warnings })))
+}
+
+/// Submits a query or reuses an earlier one, and returns the job's identifier.
+///
+/// # Errors
+/// As [`preview_query`], and if the user's queue quota is reached.
+pub async fn submit_query(
+    visitor: &Visitor,
+    mut prepared: PreparedQuery,
+    reuse: Reuse,
+) -> Result<String, PortalError> {
+    // The semaphore is never closed, so this cannot fail.
+    let _permit = SUBMISSIONS.acquire().await;
+    Ok(driver::submit_or_reuse(&mut Backend::new(visitor), &mut prepared, reuse).await?.id)
+}
+
+/// The store as a visitor sees it.
+struct Backend<'a> {
+    visitor: &'a Visitor,
+    view: View,
+}
+
+impl<'a> Backend<'a> {
+    fn new(visitor: &'a Visitor) -> Self {
+        Self { visitor, view: visitor.view() }
+    }
+
+    /// Runs submission's checks of project and study early, so that a form can show their errors beside its fields.
+    async fn check_access(&self, spec: &JobSpec) -> Result<(), PortalError> {
+        let who = self.visitor.require_member()?.0.to_string();
+        let kinds: Vec<Operation> =
+            Operation::ALL.into_iter().filter(|kind| kind.is_query()).collect();
+        projects::check_job(&self.view, spec).await?;
+        studies::check_job(self.view.store(), spec, &kinds, &who)
+            .await
+            .map_err(study_field_error)?;
+        Ok(())
+    }
+}
+
+impl QueryBackend for Backend<'_> {
+    type Error = PortalError;
+
+    async fn study(&mut self, hash: &str) -> Result<StudyStatus, PortalError> {
+        studies::status(&self.view, hash).await.map_err(study_field_error)
+    }
+
+    async fn projects(&mut self) -> Result<Vec<ProjectStatus>, PortalError> {
+        Ok(projects::all(&self.view).await?)
+    }
+
+    async fn jobs(&mut self) -> Result<Vec<JobStatus>, PortalError> {
+        Ok(queue::statuses(&self.view).await?)
+    }
+
+    async fn has_spec(&mut self, job: &str, spec: &JobSpec) -> Result<bool, PortalError> {
+        Ok(job_names::find_by_id(&self.view, job).await?.spec().is_ok_and(|stored| stored == spec))
+    }
+
+    async fn submit(
+        &mut self,
+        prepared: &PreparedQuery,
+        spec: &JobSpec,
+    ) -> Result<String, PortalError> {
+        let (portal, (member, _)) = (&self.visitor.portal, self.visitor.require_member()?);
+        let who = member.to_string();
+        self.check_access(spec).await?;
+        // A query without a valid plan is reported beside the field with its text.
+        prepared.forecast(&spec.agencies).map_err(query_field_error)?;
+        if let Some(job) = find_open_job(&self.view, &spec.name, &who).await? {
+            return Ok(job);
+        }
+        if required_owner(member).is_some() {
+            submission::check_queue_quota(&portal.store, &who).await?;
+        }
+        let done =
+            submission::submit(&portal.store, spec, None, &who, &self.visitor.actor()?).await?;
+        portal.submitted.notify_one();
+        Ok(done.id)
+    }
+}
+
+impl From<QueryError> for PortalError {
+    fn from(error: QueryError) -> Self {
+        match error {
+            QueryError::Question(error) => query_field_error(error).into(),
+            QueryError::Project(error) => project_field_error(error).into(),
+        }
+    }
+}
+
+/// Returns the user's waiting or running job with this name.
+async fn find_open_job(
+    view: &View,
+    name: &str,
+    who: &str,
+) -> Result<Option<String>, OperationError> {
+    let jobs = tributary_control_plane::jobs::job_list::list_jobs(view).await?;
+    let is_open = |state| matches!(state, JobState::Waiting | JobState::Training);
+    let mut own = jobs.into_iter().rev().filter(|job| job.name == name && job.submitter == who);
+    Ok(own.find(|job| is_open(job.state)).map(|job| job.id))
+}
+
+/// Attributes a query error to the SQL or accuracy field.
+fn query_field_error(error: anyhow::Error) -> FieldError {
+    match error.downcast::<Refusal>() {
+        Ok(refusal) => {
+            let at = (refusal.line > 0).then_some((refusal.line, refusal.column));
+            FieldError { position: at, ..FieldError::new("sql", refusal.to_string()) }
+        }
+        Err(error) => match error.downcast_ref::<UnreachableAccuracy>() {
+            Some(accuracy) => FieldError::new("within", accuracy.problem()),
+            None => FieldError::new("sql", error.to_string()),
+        },
+    }
+}
+
+/// Attributes an error to the project field.
+fn project_field_error(error: OperationError) -> FieldError {
+    match error {
+        OperationError::InvalidField { field: "project", problem, .. } => {
+            FieldError::new("project", problem)
+        }
+        other => FieldError::new("project", other.to_string()),
+    }
+}
+
+/// Attributes an error to the study field, unless it comes from the store.
+fn study_field_error(error: OperationError) -> PortalError {
+    match error {
+        OperationError::Store(_) => error.into(),
+        other => FieldError::new("study", other.to_string()).into(),
+    }
+}

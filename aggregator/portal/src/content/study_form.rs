@@ -1,0 +1,173 @@
+//! The study form, and its conversion to the file that `aggregator study request` takes.
+
+use serde::{Deserialize, Serialize};
+use tributary_control_plane::studies::default_end_date;
+use tributary_job::Operation;
+use tributary_job::catalogue::{Study, StudyRequester};
+use tributary_settings::Mistake;
+
+/// The raw fields of the study form.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct StudyForm {
+    pub title: String,
+    pub purpose: String,
+    pub dataset: String,
+    /// Agency names, separated by commas or spaces.
+    pub agencies: String,
+    /// Column names, separated by commas because they may contain spaces.
+    pub columns: String,
+    /// Kind of research; `disease` for one that [`Self::disease`] names.
+    pub research: String,
+    pub disease: String,
+    /// `yes` or `no`.
+    pub commercial: String,
+    pub ethics: String,
+    /// Names of operations.
+    pub operations: Vec<String>,
+    pub epsilon: String,
+    pub until: String,
+    /// A project, or `none`; empty for the one that fits.
+    pub project: String,
+}
+
+/// The study file, with its fields in the template's order.
+#[derive(Serialize)]
+struct File {
+    title: String,
+    purpose: String,
+    dataset: String,
+    columns: Vec<String>,
+    agencies: Vec<String>,
+    research: String,
+    commercial: bool,
+    ethics: String,
+    operations: Vec<String>,
+    epsilon: f64,
+    until: String,
+}
+
+impl StudyForm {
+    /// Creates the form's default values for a dataset.
+    pub fn for_dataset(dataset: String) -> Self {
+        Self {
+            dataset,
+            research: "general".to_owned(),
+            commercial: "no".to_owned(),
+            operations: Operation::usual().iter().map(|kind| kind.name().to_owned()).collect(),
+            epsilon: "1.0".to_owned(),
+            until: default_end_date(),
+            ..Self::default()
+        }
+    }
+
+    /// Reads the posted fields. `operations` occurs once per ticked box.
+    pub fn from_fields(fields: Vec<(String, String)>) -> Self {
+        let (ticked, others): (Vec<_>, _) =
+            fields.into_iter().partition(|(name, _)| name == "operations");
+        let draft = serde_json::from_value(others.into_iter().collect()).unwrap_or_default();
+        Self { operations: ticked.into_iter().map(|(_, text)| text).collect(), ..draft }
+    }
+
+    /// Validates the form and returns the equivalent study file.
+    ///
+    /// # Errors
+    /// All mistakes, by field.
+    pub fn to_toml(&self, asked: StudyRequester) -> Result<String, Vec<Mistake>> {
+        let research = match self.research.as_str() {
+            "disease" => format!("disease:{}", self.disease.trim()),
+            other => other.to_owned(),
+        };
+        let separates = |letter: char| letter == ',' || letter.is_whitespace();
+        let agencies = self.agencies.split(separates).filter(|name| !name.is_empty());
+        let columns =
+            self.columns.split([',', '\n']).map(str::trim).filter(|name| !name.is_empty());
+        let file = File {
+            title: one_line(&self.title),
+            purpose: one_line(&self.purpose),
+            dataset: one_line(&self.dataset),
+            columns: columns.map(str::to_owned).collect(),
+            agencies: agencies.map(str::to_owned).collect(),
+            research,
+            commercial: self.commercial == "yes",
+            ethics: one_line(&self.ethics),
+            operations: self.operations.clone(),
+            // Unparsable input becomes 0, which validation reports together with all other errors. It cannot do that
+            // for NaN.
+            epsilon: self
+                .epsilon
+                .trim()
+                .parse()
+                .ok()
+                .filter(|e: &f64| e.is_finite())
+                .unwrap_or(0.0),
+            until: one_line(&self.until),
+        };
+        let text = toml::to_string(&file).map_err(|error| {
+            vec![Mistake { field: "the file".to_owned(), problem: error.to_string() }]
+        })?;
+        Study::from_toml(&text, asked).map_err(|error| error.mistakes)?;
+        Ok(text)
+    }
+}
+
+/// Collapses whitespace, because users type line breaks and studies cannot contain them.
+fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked() -> StudyRequester {
+        StudyRequester { by: "researcher/ada".to_owned(), on: "2026-01-01".to_owned() }
+    }
+
+    fn field(name: &str, text: &str) -> (String, String) {
+        (name.to_owned(), text.to_owned())
+    }
+
+    #[test]
+    fn every_field_of_a_study_comes_from_the_form() {
+        let draft = StudyForm::from_fields(vec![
+            field("title", "Delays by hour"),
+            field("purpose", "Find out when delays begin,\r\nfor a \"public\" report."),
+            field("dataset", "flights"),
+            field("agencies", "nih, cdc va"),
+            field("research", "disease"),
+            field("disease", " MONDO:0005148"),
+            field("commercial", "yes"),
+            field("ethics", "IRB 2026-114"),
+            field("operations", "query"),
+            field("operations", "statistics"),
+            field("epsilon", "0.5"),
+            field("until", "2999-12-31"),
+            field("token", "secret"),
+        ]);
+        let file = draft.to_toml(asked()).unwrap();
+        assert!(!file.contains("secret"), "{file}");
+        let study = Study::from_toml(&file, asked()).unwrap();
+        assert_eq!(study.purpose, "Find out when delays begin, for a \"public\" report.");
+        assert_eq!(study.agencies, ["nih", "cdc", "va"]);
+        assert_eq!((study.research.as_str(), study.commercial), ("disease:MONDO:0005148", true));
+        let operations: Vec<&str> = study.operations.iter().map(|kind| kind.name()).collect();
+        assert_eq!((operations, study.epsilon), (vec!["query", "statistics"], 0.5));
+        assert_eq!((study.ethics.as_str(), study.until.as_str()), ("IRB 2026-114", "2999-12-31"));
+    }
+
+    #[test]
+    fn what_is_usual_needs_a_title_and_a_purpose() {
+        let draft = StudyForm::for_dataset("flights".to_owned());
+        let fields = |draft: &StudyForm| -> Vec<String> {
+            let mistakes = draft.to_toml(asked()).err().unwrap_or_default();
+            mistakes.into_iter().map(|mistake| mistake.field).collect()
+        };
+        assert_eq!(fields(&draft), ["title", "purpose"]);
+        let draft = StudyForm { title: "a".to_owned(), purpose: "b".to_owned(), ..draft };
+        assert!(fields(&draft).is_empty());
+        let (epsilon, until) = ("much".to_owned(), "soon".to_owned());
+        let wrong = StudyForm { epsilon, until, operations: Vec::new(), ..draft };
+        assert_eq!(fields(&wrong), ["operations", "epsilon", "until"]);
+    }
+}

@@ -1,0 +1,104 @@
+//! Signing out at the provider (`/sign-out`), and by the provider (`/sign-in/logout`).
+//!
+//! After a sign-out the browser keeps a cookie, so that the next sign-in prompts for credentials even if the provider's
+//! session has survived.
+
+use std::sync::Arc;
+
+use axum::http::header::REFRESH;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::{Extension, Form};
+use maud::html;
+use serde::Deserialize;
+use tributary_control_plane::identity::sign_in::{Refusal, Secret};
+use tributary_daemon::web::redirect_home;
+
+use super::{Organisation, SIGN_OUT};
+use crate::request::page_content::PageContent;
+use crate::request::visitor::Visitor;
+
+/// How long the mark of a sign-out is kept, seconds: longer than providers keep sessions.
+const SIGNED_OUT_SECONDS: i64 = 365 * 24 * 3600;
+
+/// Browsers drop a cookie of more than 4096 bytes. With a longer ID token the provider gets only the client ID.
+const MAX_ID_TOKEN_BYTES: usize = 3900;
+
+/// The form that the provider posts for a back-channel logout.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct LogoutRequest {
+    logout_token: String,
+}
+
+impl Organisation {
+    /// Returns the sign-out response for a user who signed in through the provider.
+    pub fn after_sign_out(&self) -> Response {
+        self.signed_out.set("1", SIGNED_OUT_SECONDS, Redirect::to(SIGN_OUT))
+    }
+
+    /// Adds the ID token cookie that a later sign-out needs, valid for `seconds`, and clears the signed-out cookie.
+    pub(super) fn after_sign_in(
+        &self,
+        headers: &HeaderMap,
+        id_token: &Secret,
+        seconds: i64,
+        mut response: Response,
+    ) -> Response {
+        if self.signed_out.read(headers).is_some() {
+            response = self.signed_out.clear(response);
+        }
+        match id_token.reveal() {
+            token if token.len() <= MAX_ID_TOKEN_BYTES => {
+                self.id_token.set(token, seconds, response)
+            }
+            _ => self.id_token.clear(response),
+        }
+    }
+}
+
+/// Forwards to the provider's sign-out. This takes a page because the portal's forms may not redirect to another site.
+pub async fn page(
+    visitor: Visitor,
+    Extension(organisation): Extension<Arc<Organisation>>,
+    headers: HeaderMap,
+) -> Response {
+    if visitor.session.is_some() {
+        return redirect_home();
+    }
+    let id_token = organisation.id_token.read(&headers).map(Secret::new);
+    let response = match organisation.sign_in.provider.sign_out_address(id_token).await {
+        Ok(None) => redirect_home(),
+        Ok(Some(address)) => {
+            let main = html! { p { a href=(address) { "Sign out at your organisation, too" } } };
+            let page = PageContent::new("You are signed out here", main);
+            ([(REFRESH, format!("0; url={address}"))], page).into_response()
+        }
+        Err(refusal) => {
+            organisation.sign_in.provider.log(&refusal, None);
+            let main = html! {
+                p.problem {
+                    "Your organisation's sign-in cannot be reached, so you may still be signed in there. On a shared \
+                     computer, close the browser."
+                }
+            };
+            PageContent::new("You are signed out here", main).into_response()
+        }
+    };
+    organisation.id_token.clear(response)
+}
+
+/// Takes a logout token from the provider (OpenID Connect Back-Channel Logout, 2.8).
+pub async fn back_channel_logout(
+    visitor: Visitor,
+    Extension(organisation): Extension<Arc<Organisation>>,
+    Form(request): Form<LogoutRequest>,
+) -> StatusCode {
+    let ended = organisation.sign_in.end_sessions(&visitor.portal.store, request.logout_token);
+    let Err(refusal) = ended.await else { return StatusCode::OK };
+    organisation.sign_in.provider.log(&refusal, None);
+    match refusal {
+        Refusal::ProviderUnavailable(_) | Refusal::Internal(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
+    }
+}

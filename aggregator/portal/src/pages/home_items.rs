@@ -1,0 +1,248 @@
+//! The list items of the home page: required actions, pending decisions and recent changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, Render, html};
+use tributary_control_plane::jobs::status::JobStatus;
+use tributary_control_plane::projects::ProjectStatus;
+use tributary_control_plane::studies::{ApprovalState, StudyStatus};
+use tributary_control_plane::text::join_truncated;
+use tributary_render::{Text, Tone, badge, escape_markdown};
+use tributary_store::JobState;
+use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
+
+use crate::content::overview::Overview;
+use crate::pages::jobs::progress;
+
+/// The window in days for recent changes and upcoming expiries.
+pub const RECENT_DAYS: i64 = 14;
+
+/// Maximum number of agencies named in an item.
+const MAX_NAMED_AGENCIES: usize = 8;
+
+/// The approval states in which an agency's decision is pending.
+pub(super) const UNDECIDED: [ApprovalState; 4] = [
+    ApprovalState::Waits,
+    ApprovalState::Unanswered,
+    ApprovalState::Away,
+    ApprovalState::NotJoined,
+];
+
+/// One entry.
+#[derive(Debug, Clone)]
+pub struct Item {
+    /// The badge's tone and label.
+    kind: (Tone, &'static str),
+    title: String,
+    /// The link target; may be empty.
+    address: String,
+    /// The explanatory note.
+    note: Text,
+}
+
+impl Render for Item {
+    fn render(&self) -> Markup {
+        html! {
+            (badge(self.kind.0, self.kind.1)) " "
+            @if self.address.is_empty() { (self.title) } @else { a href=(self.address) { (self.title) } }
+            @if !self.note.is_empty() { p.note { (self.note) } }
+        }
+    }
+}
+
+impl Item {
+    /// Creates the item for a job, titled by its query if that is given. A finished job links to its result.
+    pub fn job(job: &JobStatus, question: Option<&str>) -> Self {
+        let (word, section) = match job.state {
+            JobState::Done if question.is_some() => ("answer", "answers"),
+            JobState::Done => ("model", "models"),
+            JobState::Failed if job.is_cancelled() => ("cancelled", "jobs"),
+            JobState::Failed => ("failed", "jobs"),
+            JobState::Waiting if job.held => ("held back", "jobs"),
+            JobState::Waiting => ("waits", "jobs"),
+            JobState::Training if job.stalled => ("stalled", "jobs"),
+            JobState::Training if !job.deferrals.is_empty() => ("waits", "jobs"),
+            JobState::Training => ("runs", "jobs"),
+        };
+        let why = match job.state {
+            JobState::Done => String::new(),
+            JobState::Training => delay_reason(job).unwrap_or_default(),
+            JobState::Waiting if job.reason.is_empty() && !job.before.is_empty() => {
+                format!("{} ahead of it in the queue", job.before.len())
+            }
+            _ => job.reason.clone(),
+        };
+        let why = if why.is_empty() { why } else { format!(": {why}") };
+        let purpose = if job.purpose.is_empty() { &job.name } else { &job.purpose };
+        // Jobs that differ only in their settings often have the same purpose.
+        let needs_no_name = question.is_some() || *purpose == job.name;
+        let name = if needs_no_name { String::new() } else { format!("{}: ", job.name) };
+        Self {
+            kind: (progress::tone(job), word),
+            title: question.unwrap_or(purpose).to_owned(),
+            address: format!("/{section}/{}", job.id),
+            note: format!("{name}{}, by {}{why}", job.dataset, job.describe_submission()).into(),
+        }
+    }
+
+    fn study(kind: (Tone, &'static str), status: &StudyStatus, note: String) -> Self {
+        let (title, address) = (status.study.title.clone(), format!("/studies/{}", status.hash));
+        Self { kind, title, address, note: note.into() }
+    }
+
+    /// Creates an item without a link. `note` must be trusted Markdown.
+    fn plain(kind: (Tone, &'static str), title: String, note: &str) -> Self {
+        Self { kind, title, address: String::new(), note: Text::from_markdown(note) }
+    }
+}
+
+/// Describes any unusual cause of delay in a running job.
+fn delay_reason(job: &JobStatus) -> Option<String> {
+    if job.stalled {
+        return Some(job.step.clone());
+    }
+    if let Some(why) = job.deferrals.first().map(|first| &first.reason) {
+        let alike = job.deferrals.iter().filter(|other| other.reason == *why);
+        let alike = alike.map(|other| other.agency.as_str());
+        return Some(format!("{} at {}", progress::describe_deferral(why), names(alike)?));
+    }
+    let without = names(job.missing.iter().chain(job.sits_out.keys()).map(String::as_str))?;
+    Some(format!("without {without}"))
+}
+
+/// A few agencies by name; `None` without any.
+fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
+    join_truncated(all, MAX_NAMED_AGENCIES)
+}
+
+/// Names the agencies at which a study has one of these states.
+fn agencies_in_states(status: &StudyStatus, states: &[ApprovalState]) -> Option<String> {
+    let meant = status.agencies.iter().filter(|one| states.contains(&one.standing));
+    names(meant.map(|one| one.agency.as_str()))
+}
+
+/// Returns the items that need the visitor's action: agencies and stalled jobs for an operator, and expiries for a
+/// study's owner. `now` is in Unix seconds, and `owns` tests whether a submitter is the visitor.
+pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> Vec<Item> {
+    let mut all = Vec::new();
+    if let Some(agencies) = &overview.agencies {
+        for (has_certificate, word, remedy) in [
+            (
+                false,
+                "locked out",
+                "No valid certificate is known: `aggregator enrol token` creates a token for a new one.",
+            ),
+            (
+                true,
+                "not connected",
+                "Jobs continue without them if they can. `agency-node status` there says why.",
+            ),
+        ] {
+            let away = agencies.iter().filter(|(_, is_connected)| !is_connected);
+            let away = away.filter(|(one, _)| one.certificate.is_some() == has_certificate);
+            let away = names(away.map(|(one, _)| one.agency.as_str()));
+            all.extend(away.map(|away| Item::plain((Tone::Bad, word), away, remedy)));
+        }
+        let stalled = overview.running.jobs.iter().filter(|job| job.stalled);
+        all.extend(
+            stalled.map(|job| Item { kind: (Tone::Bad, "stalled"), ..Item::job(job, None) }),
+        );
+    }
+    let soon = now + RECENT_DAYS * SECONDS_PER_DAY;
+    for status in overview.studies.iter().filter(|one| !one.is_over && owns(&one.submitter)) {
+        let ending = status.agencies.iter().filter(|one| {
+            one.standing == ApprovalState::Approved && one.until.is_some_and(|until| until <= soon)
+        });
+        let note = if status.study.until <= format_utc_date(soon) {
+            Some(format!("Its last day is {}.", status.study.until))
+        } else {
+            let ending = names(ending.map(|one| one.agency.as_str()));
+            ending.map(|at| {
+                format!(
+                    "Approvals end within {RECENT_DAYS} days at {at}: data stewards can renew them."
+                )
+            })
+        };
+        all.extend(note.map(|note| Item::study((Tone::Waiting, "ends soon"), status, note)));
+        let ended = agencies_in_states(status, &[ApprovalState::Ended]);
+        let note =
+            ended.map(|at| format!("Approvals have ended at {at}: data stewards can renew them."));
+        all.extend(note.map(|note| Item::study((Tone::Bad, "ended"), status, note)));
+    }
+    all
+}
+
+/// Studies about which some agency has yet to decide.
+pub fn pending_studies(overview: &Overview) -> Vec<Item> {
+    let waits = |status: &StudyStatus| {
+        let at = agencies_in_states(status, &UNDECIDED)?;
+        let note = format!("Waits for {at}; {}.", status.summary());
+        Some(Item::study((Tone::Waiting, "study"), status, note))
+    };
+    overview.studies.iter().filter(|status| !status.is_over).filter_map(waits).collect()
+}
+
+/// Projects that agencies have yet to decide about.
+pub fn pending_projects(overview: &Overview) -> Vec<Item> {
+    let waits = |status: &ProjectStatus| {
+        let all = status.charters.iter().flat_map(|charter| &charter.agencies);
+        let all = all.filter(|one| UNDECIDED.contains(&one.standing));
+        let all: BTreeSet<&str> = all.map(|one| one.agency.as_str()).collect();
+        let note = format!("Waits for {}; {}.", names(all.into_iter())?, status.summary());
+        let (title, address) =
+            (status.project.title.clone(), format!("/projects/{}", status.name()));
+        Some(Item { kind: (Tone::Waiting, "project"), title, address, note: note.into() })
+    };
+    overview.projects.iter().filter_map(waits).collect()
+}
+
+/// Returns the agencies' decisions, publications and withdrawals of the last [`RECENT_DAYS`] days, newest first.
+pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
+    let first = format_utc_date(now - RECENT_DAYS * SECONDS_PER_DAY);
+    let mut all: Vec<(String, Item)> = Vec::new();
+    for status in &overview.studies {
+        for (kind, states) in [
+            ((Tone::Bad, "refused"), &[ApprovalState::Refused, ApprovalState::Terms][..]),
+            ((Tone::Good, "approved"), &[ApprovalState::Approved]),
+        ] {
+            let decisions = status.agencies.iter().filter(|one| states.contains(&one.standing));
+            let decisions = decisions
+                .filter_map(|one| Some((format_utc_date(one.since?), one.agency.as_str())));
+            let Some((day, by)) = summarise_since(decisions, &first) else { continue };
+            all.push((day.clone(), Item::study(kind, status, format!("By {by}, on {day}."))));
+        }
+    }
+    let mut cards: BTreeMap<&str, Vec<(String, &str)>> = BTreeMap::new();
+    for facts in overview.datasets.iter().filter_map(|entry| Some(&entry.card.as_ref()?.facts)) {
+        cards.entry(&facts.dataset).or_default().push((facts.date.clone(), &facts.agency));
+    }
+    for (dataset, published) in cards {
+        let Some((day, by)) = summarise_since(published.into_iter(), &first) else { continue };
+        let note = escape_markdown(&format!("New or changed cards of {by}, on {day}."));
+        let item = Item::plain((Tone::Plain, "dataset"), dataset.to_owned(), &note);
+        all.push((day, Item { address: format!("/catalogue?words={dataset}"), ..item }));
+    }
+    for withdrawal in
+        overview.withdrawals.iter().filter(|withdrawal| format_utc_date(withdrawal.at) >= first)
+    {
+        let (day, name) = (
+            format_utc_date(withdrawal.at),
+            format!("{}/{}", withdrawal.agency, withdrawal.dataset),
+        );
+        let note =
+            format!("On {day}. `aggregator lineage` lists the models and answers that used it.");
+        all.push((day, Item::plain((Tone::Bad, "withdrawn"), name, &note)));
+    }
+    all.sort_by(|a, b| b.0.cmp(&a.0));
+    all.into_iter().map(|(_, item)| item).collect()
+}
+
+/// Returns the latest date and the agencies among the `(date, agency)` pairs from `first` on.
+fn summarise_since<'a>(
+    all: impl Iterator<Item = (String, &'a str)>,
+    first: &str,
+) -> Option<(String, String)> {
+    let (days, agencies): (Vec<String>, Vec<&str>) =
+        all.filter(|(day, _)| day.as_str() >= first).unzip();
+    days.into_iter().max().zip(names(agencies.into_iter()))
+}

@@ -1,0 +1,111 @@
+//! Suggests a study for a query that names none. Without it, the query may wait for data stewards who have already
+//! approved the study.
+
+use maud::{Markup, html};
+use tributary_control_plane::catalogue::Entry;
+use tributary_control_plane::jobs::status::JobStatus;
+use tributary_control_plane::studies::{self, ApprovalState, StudyStatus, catalogue_text as text};
+use tributary_job::JobSpec;
+use tributary_wire::session::RefusalCode;
+
+use crate::content::query_form::{self, QueryForm};
+use crate::request::page_content::ErrorPage;
+use crate::request::visitor::Visitor;
+
+/// Renders the hint above a query's cost: the visitor's study that covers it, or the reason why none does.
+pub fn before_asking(
+    visitor: &Visitor,
+    spec: &JobSpec,
+    typed: &QueryForm,
+    studies: &[StudyStatus],
+    entries: &[Entry],
+) -> Markup {
+    if spec.study.is_some() {
+        return Markup::default();
+    }
+    let (approved, open) = own_studies(visitor, spec, studies.to_vec());
+    let asked = entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
+    let strict = asked.filter(|entry| text::needs_study(entry));
+    let strict = strict.map(|entry| entry.report.agency.to_string());
+    let strict: Vec<String> = strict.filter(|agency| spec.agencies.contains(agency)).collect();
+    let QueryForm { sql, within, noise, person, project, .. } = typed;
+    let said = if let Some(study) = query_form::covering_study(&approved, typed, entries) {
+        html! {
+            p { "Your study " (link(study)) " covers this query (" (study.summary()) "). Under it no data steward is asked again." }
+            form action="/ask#costs" {
+                @for (name, value) in [("sql", sql), ("within", within), ("noise", noise), ("person", person), ("project", project), ("study", &study.hash)] {
+                    input type="hidden" name=(name) value=(value);
+                }
+                button type="submit" { "Use this study" }
+            }
+        }
+    } else if let Some(study) = approved.first() {
+        html! { p { "Your study " (link(study)) " does not cover this query: it allows none, or names other columns." } }
+    } else if let Some(study) = open.first() {
+        html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to review this query separately." } }
+    } else if !strict.is_empty() && visitor.may_open("/studies/new") {
+        html! {
+            p { "The terms of " (strict.join(", ")) " require a study, and you have none for this dataset." }
+            form action="/studies/new" {
+                input type="hidden" name="dataset" value=(spec.dataset);
+                button type="submit" { "Ask for access" }
+            }
+        }
+    } else {
+        return Markup::default();
+    };
+    html! { section.attention { h2 { "This query names no study" } (said) } }
+}
+
+/// Renders a hint below the visitor's own query if it waits for a data steward although the visitor has an approved
+/// study.
+///
+/// # Errors
+/// From the store.
+pub async fn while_waiting(
+    visitor: &Visitor,
+    spec: &JobSpec,
+    job: &JobStatus,
+) -> Result<Markup, ErrorPage> {
+    let waits_for_steward =
+        job.deferrals.iter().any(|one| one.reason.cause() == Some(RefusalCode::NotApproved));
+    if spec.study.is_some() || !visitor.owns(&job.submitter) || !waits_for_steward {
+        return Ok(Markup::default());
+    }
+    let (approved, _) = own_studies(visitor, spec, studies::all(&visitor.view()).await?);
+    let answers =
+        |status: &&StudyStatus| status.study.operations.iter().any(|kind| kind.is_query());
+    Ok(html! {
+        @if let Some(study) = approved.iter().find(answers) {
+            section.attention {
+                h2 { "This query names no study" }
+                p {
+                    "Your study " (link(study)) " is about this dataset (" (study.summary()) "). What it covers needs no further decision: "
+                    a href={ "/jobs/" (job.id) "/cancel" } { "cancel this query" } " and "
+                    a href={ "/ask?study=" (study.hash) } { "ask under the study" } "."
+                }
+            }
+        }
+    })
+}
+
+/// The visitor's studies about a job's dataset: those that some agency has approved, and others that one may yet approve.
+fn own_studies(
+    visitor: &Visitor,
+    spec: &JobSpec,
+    mut own: Vec<StudyStatus>,
+) -> (Vec<StudyStatus>, Vec<StudyStatus>) {
+    own.retain(|status| {
+        let is_open = status.agencies.iter().any(|one| {
+            one.standing == ApprovalState::Approved
+                || crate::pages::home_items::UNDECIDED.contains(&one.standing)
+        });
+        let is_relevant = status.study.dataset == spec.dataset && visitor.owns(&status.submitter);
+        is_relevant && is_open && !status.is_over
+    });
+    own.into_iter().partition(|status| !status.approved().is_empty())
+}
+
+fn link(status: &StudyStatus) -> Markup {
+    html! { a href={ "/studies/" (status.hash) } { (status.study.title) } }
+}

@@ -1,0 +1,63 @@
+//! The `/enter/SECRET` and `/leave` routes, which sign in by link and sign out. Only the button consumes a link,
+//! because mail programs prefetch links.
+
+use std::time::SystemTime;
+
+use axum::extract::Path;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use maud::html;
+use tributary_control_plane::audit::{Actor, AuditEvent};
+use tributary_control_plane::identity::links;
+use tributary_daemon::web::redirect_home;
+
+use crate::request::page_content::{ErrorPage, PageContent};
+use crate::request::sessions::SignInMethod;
+use crate::request::visitor::Visitor;
+
+/// Asks whether to sign in.
+pub async fn confirm_page() -> PageContent {
+    let main = html! {
+        p { "This link signs you in at this aggregator, once, for eight hours or until you sign out." }
+        form method="post" { button type="submit" { "Sign in" } }
+    };
+    PageContent::new("Sign in", main)
+}
+
+/// Consumes the link and starts a session.
+///
+/// # Errors
+/// If the link is used or expired, or its user has been revoked.
+pub async fn redeem(
+    visitor: Visitor,
+    Path(secret): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, ErrorPage> {
+    let forbidden =
+        |text: &str| ErrorPage::new(StatusCode::FORBIDDEN, "You are not signed in", text);
+    let Some(member) = links::redeem_link(&visitor.portal.store, &secret).await? else {
+        return Err(forbidden(
+            "This link was used before, or is too old: each works once. Get another one.",
+        ));
+    };
+    if visitor.portal.revocations.ends_session(&member, SystemTime::now()) {
+        return Err(forbidden("Your role was revoked: contact the aggregator's operators."));
+    }
+    let name = member.to_string();
+    let actor = Actor::new(visitor.portal.identity.clone(), name.clone());
+    actor.log_event(&visitor.portal.store, AuditEvent::SignedIn { member: name }).await?;
+    visitor.portal.sessions.sign_in(&headers, &member, SignInMethod::Link, redirect_home()).await
+}
+
+/// Signs out, and leads a person who came in by the organisation's provider on to its sign-out.
+///
+/// # Errors
+/// If the store cannot be written: then the session continues.
+pub async fn sign_out(visitor: Visitor, headers: HeaderMap) -> Result<Response, ErrorPage> {
+    let is_vouched = visitor.session.as_ref().is_some_and(|session| session.user.is_vouched);
+    let response = match &visitor.portal.organisation {
+        Some(organisation) if is_vouched => organisation.after_sign_out(),
+        _ => redirect_home(),
+    };
+    visitor.portal.sessions.sign_out(&headers, response).await
+}

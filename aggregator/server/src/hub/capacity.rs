@@ -1,0 +1,176 @@
+//! Admission control: checks the capacity for another job at its agencies and on this machine.
+//!
+//! Jobs are counted in queue order, so that none is overtaken at the resource that it waits for. This module is
+//! independent of the store and sessions.
+
+use std::collections::HashMap;
+use std::num::{NonZeroU64, NonZeroUsize};
+
+use tributary_job::MAX_WAITING_QUERIES;
+
+/// This machine's limits for training jobs.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    jobs: usize,
+    /// Memory limit in bytes.
+    memory: u64,
+}
+
+impl Limits {
+    /// Creates the limits from the `[capacity]` settings.
+    pub fn new(jobs: Option<NonZeroUsize>, memory_mib: Option<NonZeroU64>) -> Self {
+        let machine =
+            || crate::machine_memory::machine_memory().map_or(u64::MAX, |bytes| bytes / 4 * 3);
+        Self {
+            jobs: jobs.map_or(16, NonZeroUsize::get),
+            memory: memory_mib.map_or_else(machine, |mib| mib.get().saturating_mul(1 << 20)),
+        }
+    }
+}
+
+/// The resources that a job needs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Demand<'a> {
+    pub(super) id: &'a str,
+    pub(super) agencies: &'a [String],
+    pub(super) is_question: bool,
+    /// Estimated memory in bytes; `None` before the job starts, unless admission needed an estimate.
+    pub(super) memory: Option<u64>,
+}
+
+/// The capacity in use.
+pub(super) struct CapacityTracker<'a> {
+    limits: Limits,
+    training: Vec<Demand<'a>>,
+    /// Jobs by agency and by whether they are queries.
+    jobs_by_agency: HashMap<(&'a str, bool), Vec<&'a str>>,
+    /// The first job that waits for this machine's capacity.
+    next: Option<&'a str>,
+}
+
+impl<'a> CapacityTracker<'a> {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self { limits, training: Vec::new(), jobs_by_agency: HashMap::new(), next: None }
+    }
+
+    /// Counts a job that has begun.
+    pub(super) fn reserve(&mut self, job: Demand<'a>) {
+        self.reserve_at_agencies(job);
+        if !job.is_question {
+            self.training.push(job);
+        }
+    }
+
+    /// Admits a job to start on its turn, or returns what it waits for. `training_slots` returns a node's maximum
+    /// number of concurrent training jobs.
+    pub(super) fn admit(
+        &mut self,
+        job: Demand<'a>,
+        training_slots: impl Fn(&str) -> usize,
+    ) -> Result<(), String> {
+        let at_agencies = job.agencies.iter().find_map(|agency| {
+            let max_jobs =
+                if job.is_question { MAX_WAITING_QUERIES + 1 } else { training_slots(agency) };
+            let held = self.jobs_by_agency.get(&(agency.as_str(), job.is_question))?;
+            let first = held.first().filter(|_| held.len() >= max_jobs)?;
+            Some(format!("job {first} runs first: {agency} takes {max_jobs} at a time"))
+        });
+        // Queries start one at a time, and count only after they start.
+        if job.is_question {
+            return at_agencies.map_or(Ok(()), Err);
+        }
+        self.reserve_at_agencies(job);
+        if let Some(reason) = at_agencies {
+            return Err(reason);
+        }
+        if let Some(reason) = self.local_shortage(job) {
+            self.next.get_or_insert(job.id);
+            return Err(reason);
+        }
+        self.training.push(job);
+        Ok(())
+    }
+
+    fn local_shortage(&self, job: Demand<'a>) -> Option<String> {
+        let (first, Limits { jobs, memory }) = (self.training.first()?.id, self.limits);
+        if self.training.len() >= jobs {
+            return Some(format!(
+                "job {first} runs first: {jobs} train at a time (`capacity.jobs`)"
+            ));
+        }
+        if let Some(next) = self.next {
+            return Some(format!("job {next} runs first"));
+        }
+        let mut needed = 0_u64;
+        for other in self.training.iter().chain([&job]) {
+            let Some(bytes) = other.memory else { return Some(format!("job {first} runs first")) };
+            needed = needed.saturating_add(bytes);
+        }
+        let (needed_mib, mib) = (needed.div_ceil(1 << 20), memory >> 20);
+        (needed > memory).then(|| {
+            format!(
+                "job {first} runs first: together with the running jobs, this one would need {needed_mib} MiB of \
+                 memory, and there are {mib} (`capacity.memory_mib`)"
+            )
+        })
+    }
+
+    fn reserve_at_agencies(&mut self, job: Demand<'a>) {
+        for agency in job.agencies {
+            self.jobs_by_agency.entry((agency, job.is_question)).or_default().push(job.id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the admission result of each training job, given as name, agencies (letters) and MiB. Agency `b` has two
+    /// slots.
+    fn admission_results(jobs: usize, all: &[(&str, &str, Option<u64>)]) -> Vec<String> {
+        let rosters = all.iter().map(|job| job.1.chars().map(String::from).collect::<Vec<_>>());
+        let rosters: Vec<_> = rosters.collect();
+        let mut room = CapacityTracker::new(Limits { jobs, memory: 100 << 20 });
+        let mut told = Vec::new();
+        for (&(id, _, mib), agencies) in all.iter().zip(&rosters) {
+            let job = Demand { id, agencies, is_question: false, memory: mib.map(|mib| mib << 20) };
+            let admitted = room.admit(job, |agency| 1 + usize::from(agency == "b"));
+            told.push(admitted.err().unwrap_or_default());
+        }
+        told
+    }
+
+    #[test]
+    fn a_node_is_offered_no_more_jobs_than_it_takes_and_none_overtakes_there() {
+        let small = Some(1);
+        let all = [("1", "ab", small), ("2", "bc", small), ("3", "bd", small), ("4", "d", small)];
+        let expected = [
+            "",
+            "",
+            "job 1 runs first: b takes 2 at a time",
+            "job 3 runs first: d takes 1 at a time",
+        ];
+        assert_eq!(admission_results(9, &all), expected);
+    }
+
+    #[test]
+    fn jobs_begin_while_they_fit_and_one_alone_always_does() {
+        assert_eq!(admission_results(9, &[("1", "a", Some(500))]), [""]);
+        let all = [("1", "a", Some(60)), ("2", "b", Some(40)), ("3", "c", Some(1))];
+        assert!(
+            admission_results(9, &all)[2].contains("need 101 MiB of memory, and there are 100")
+        );
+        assert_eq!(
+            admission_results(1, &all)[1],
+            "job 1 runs first: 1 train at a time (`capacity.jobs`)"
+        );
+        // A large one is not kept waiting for ever by small ones behind it.
+        let all = [("1", "a", Some(60)), ("2", "b", Some(50)), ("3", "c", Some(1))];
+        assert_eq!(admission_results(9, &all)[2], "job 2 runs first");
+        assert_eq!(
+            admission_results(9, &[("1", "a", None), ("2", "b", Some(1))]),
+            ["", "job 1 runs first"]
+        );
+    }
+}

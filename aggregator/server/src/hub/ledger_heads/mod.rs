@@ -1,0 +1,183 @@
+//! Tracks the head of each agency's budget ledger, to detect rollbacks.
+//!
+//! The hub sends the last known head to each connecting node, and only the node can determine that it is an outdated
+//! copy. The hub prevents such a copy from replacing a node with a longer ledger. Once a head is known, it also refuses
+//! software without this check. It never sees ledger contents.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc;
+use tributary_store::{StoreError, StoredLedgerHead};
+use tributary_wire::session::{Hello, LedgerMark, ToNode};
+
+use super::Hub;
+
+/// The first manifest version whose nodes report their ledger head. The software version does not distinguish earlier
+/// builds.
+const MIN_LEDGER_HEAD_VERSION: u32 = 10;
+
+/// Maximum time that a node needs to detect an outdated ledger and close its session.
+const MAX_DETECTION_TIME: Duration = Duration::from_secs(30);
+
+/// The ledger heads that nodes have reported.
+#[derive(Debug, Default)]
+pub(super) struct LedgerHeads {
+    /// The latest head of each agency.
+    known: HashMap<String, LedgerMark>,
+    /// Whether the stored heads have been loaded.
+    is_read: bool,
+    /// Agencies whose latest head is not stored yet.
+    unwritten: BTreeSet<String>,
+    /// Agencies whose node was sent a head that its ledger does not reach in this session, with the time.
+    reminded: HashMap<String, Instant>,
+    /// Agencies whose node refuses to connect because its ledger is outdated.
+    away: BTreeSet<String>,
+}
+
+impl LedgerHeads {
+    /// Returns whether an agency's node refuses to connect because its ledger is outdated.
+    pub(super) fn is_outdated(&self, agency: &str) -> bool {
+        self.away.contains(agency)
+    }
+
+    /// Adopts the stored head, unless this process has a newer one that is not stored yet.
+    pub(super) fn reload(&mut self, agency: &str, stored: Option<StoredLedgerHead>) {
+        if let Some(StoredLedgerHead { entries, mark, .. }) = stored
+            && !self.unwritten.contains(agency)
+        {
+            self.known.insert(agency.to_owned(), LedgerMark { entries, mark });
+        }
+    }
+}
+
+impl Hub {
+    /// Returns the last known head of an agency's ledger.
+    ///
+    /// # Errors
+    /// If the store cannot be read. Callers must not treat this as "no known head".
+    pub(super) async fn known_ledger_head(
+        &mut self,
+        agency: &str,
+    ) -> Result<Option<LedgerMark>, StoreError> {
+        self.reload_agency_state(agency).await?;
+        if !self.ledgers.is_read {
+            for StoredLedgerHead { agency, entries, mark } in self.store.ledger_heads().await? {
+                self.ledgers.known.entry(agency).or_insert(LedgerMark { entries, mark });
+            }
+            self.ledgers.away = self.store.outdated_ledgers().await?.into_keys().collect();
+            self.ledgers.is_read = true;
+        }
+        Ok(self.ledgers.known.get(agency).copied())
+    }
+
+    /// Records the head reported in the agency's current session. The latest report wins even if the ledger is shorter,
+    /// because the agency has accepted that.
+    pub(super) fn record_ledger_head(&mut self, agency: &str, head: LedgerMark) {
+        self.ledgers.reminded.remove(agency);
+        if self.ledgers.known.insert(agency.to_owned(), head) != Some(head) {
+            self.ledgers.unwritten.insert(agency.to_owned());
+        }
+    }
+
+    /// Sends a node its agency's last known ledger head, before any other frame.
+    pub(super) fn send_known_head(
+        &mut self,
+        agency: &str,
+        hello: &Hello,
+        known: Option<LedgerMark>,
+        frames: &mpsc::Sender<ToNode>,
+    ) {
+        match send_known_head(agency, hello, known, frames) {
+            true => _ = self.ledgers.reminded.insert(agency.to_owned(), Instant::now()),
+            false => _ = self.ledgers.reminded.remove(agency),
+        }
+    }
+
+    /// Records whether a session ended because of an outdated ledger, which is assumed if it ends soon after the head
+    /// was sent. `status` shows this, so that operators do not look for a network fault.
+    pub(super) async fn record_disconnect_cause(&mut self, agency: &str) {
+        let sent_at = self.ledgers.reminded.remove(agency);
+        let is_away = sent_at.is_some_and(|at| at.elapsed() < MAX_DETECTION_TIME);
+        let has_changed = match is_away {
+            true => self.ledgers.away.insert(agency.to_owned()),
+            false => self.ledgers.away.remove(agency),
+        };
+        if !has_changed {
+            return;
+        }
+        let since = is_away.then(tributary_control_plane::unix_now);
+        if let Err(error) = self.store.set_ledger_outdated(agency, since).await {
+            tracing::debug!(%agency, %error, "cannot store that the node refuses to connect");
+        }
+    }
+
+    /// Stores changed ledger heads. A failed write is retried on the next tick.
+    pub(super) async fn store_ledger_heads(&mut self) {
+        let new = self.ledgers.unwritten.iter().filter_map(|agency| {
+            let LedgerMark { entries, mark } = *self.ledgers.known.get(agency)?;
+            Some(StoredLedgerHead { agency: agency.clone(), entries, mark })
+        });
+        let new: Vec<StoredLedgerHead> = new.collect();
+        if new.is_empty() {
+            return;
+        }
+        match self.store.put_ledger_heads(&new).await {
+            Ok(()) => self.ledgers.unwritten.clear(),
+            Err(error) => {
+                tracing::debug!(%error, "cannot store ledger heads yet");
+            }
+        }
+    }
+}
+
+/// Describes how a node's ledger falls behind the known head, if it does. Only the agency can check whether it is a
+/// prefix.
+pub(super) fn shortfall(hello: &Hello, known: Option<LedgerMark>) -> Option<String> {
+    let known = known?;
+    let own = match hello.ledger {
+        Some(own) if own.entries > known.entries || own == known => return None,
+        Some(own) if own.entries == known.entries => "has a different last entry".to_owned(),
+        Some(own) => format!("has {} entries of {}", own.entries, known.entries),
+        None => "is kept by an earlier version".to_owned(),
+    };
+    Some(format!("budget ledger {own}"))
+}
+
+/// Returns the refusal for a node whose software cannot compare its ledger with the known head. It may run an old copy
+/// of the state and spend the same budget twice.
+pub(super) fn old_software_refusal(hello: &Hello, known: Option<LedgerMark>) -> Option<String> {
+    let LedgerMark { entries, .. } = known.filter(|_| hello.ledger.is_none())?;
+    Some(format!(
+        "this agency's budget ledger has {entries} entries, and the software of this node ({}, manifest version {}) \
+         cannot tell whether its own is an older copy. Update agency-node to {} with manifest version \
+         {MIN_LEDGER_HEAD_VERSION}, or later",
+        hello.software_version,
+        hello.manifest_version,
+        env!("CARGO_PKG_VERSION")
+    ))
+}
+
+/// Sends a node the last known ledger head, and returns whether its ledger is behind that head.
+pub(super) fn send_known_head(
+    agency: &str,
+    hello: &Hello,
+    known: Option<LedgerMark>,
+    frames: &mpsc::Sender<ToNode>,
+) -> bool {
+    let shortfall = shortfall(hello, known);
+    if let Some(how) = &shortfall {
+        tracing::warn!(
+            %agency,
+            "its {how}: the agency runs an older or different state. Its node joins no job until the agency resolves \
+             this"
+        );
+    }
+    if hello.ledger.is_some() {
+        let _ = frames.try_send(ToNode::KnownLedger(known));
+    }
+    shortfall.is_some()
+}
+
+#[cfg(test)]
+mod tests;

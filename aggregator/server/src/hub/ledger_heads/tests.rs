@@ -1,0 +1,164 @@
+//! Tests of the ledger heads sent to nodes, and of which nodes may connect.
+
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, oneshot};
+use tributary_control_plane::jobs::status::describe_stale_ledger;
+use tributary_coordinator::{Capacity, Timeouts};
+use tributary_secagg::Identity;
+use tributary_store::Store;
+use tributary_wire::session::{FromNode, Hello, LedgerMark, Refused, SessionRefusalCode, ToNode};
+use tributary_wire::{PROTOCOL_VERSION, Text};
+
+use super::Hub;
+use crate::hub::FromSession;
+
+fn hub(store: Store) -> Hub {
+    let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
+    Hub::new(store, Arc::new(Identity::generate().unwrap()), timeouts, Capacity::default())
+}
+
+fn ledger_head(entries: u64) -> LedgerMark {
+    LedgerMark { entries, mark: [entries as u8; 32] }
+}
+
+/// Opens a session with this process and ledger head, and returns the frames sent to it.
+async fn open(hub: &mut Hub, process: u8, book: Option<LedgerMark>) -> mpsc::Receiver<ToNode> {
+    let hello = Hello {
+        protocol_version: PROTOCOL_VERSION,
+        software_version: Text::clipped("test"),
+        datasets: Vec::new(),
+        resume: None,
+        manifest_version: 0,
+        process: Some([process; 16]),
+        waiting_jobs: Vec::new(),
+        training_jobs: 1,
+        other_jobs: Vec::new(),
+        withdrawals: Vec::new(),
+        ledger: book,
+    };
+    let (frames, received) = mpsc::channel(8);
+    let (agency, address) = ("nih".to_owned(), format!("10.0.0.{process}"));
+    let (id, keep) = (process.into(), oneshot::channel().0);
+    let opened = FromSession::Opened { id, agency, address, hello, frames, keep };
+    hub.on_session(opened).await.unwrap();
+    received
+}
+
+async fn close(hub: &mut Hub, process: u8) {
+    hub.on_session(FromSession::Closed { id: process.into(), agency: "nih".into() }).await.unwrap();
+}
+
+async fn report_head(hub: &mut Hub, process: u8, entries: u64) {
+    let (id, agency, frame) =
+        (process.into(), "nih".into(), FromNode::Ledger(ledger_head(entries)));
+    hub.on_session(FromSession::Frame { id, agency, frame }).await.unwrap();
+}
+
+fn is_replaced(received: &mut mpsc::Receiver<ToNode>, words: &str) -> bool {
+    is_refused(received, SessionRefusalCode::Replaced, words)
+}
+
+fn is_refused(
+    received: &mut mpsc::Receiver<ToNode>,
+    wanted: SessionRefusalCode,
+    words: &str,
+) -> bool {
+    let mut frames = std::iter::from_fn(|| received.try_recv().ok());
+    let refused = |frame| match frame {
+        ToNode::Refused(Refused { code, text }) => {
+            code == wanted && text.to_string().contains(words)
+        }
+        _ => false,
+    };
+    frames.any(refused)
+}
+
+#[tokio::test]
+async fn a_node_is_told_how_far_its_agencys_book_was_also_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("a.db");
+    let mut first = hub(Store::open(&file).await.unwrap());
+    let mut received = open(&mut first, 1, Some(ledger_head(5))).await;
+    assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(None)));
+    // The head that the node reports after its check counts, not the one in its hello.
+    let mut received = open(&mut first, 1, Some(ledger_head(5))).await;
+    assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(None)));
+    report_head(&mut first, 1, 9).await;
+    first.store_ledger_heads().await;
+    drop(first);
+    let mut again = hub(Store::open(&file).await.unwrap());
+    let mut received = open(&mut again, 2, Some(ledger_head(7))).await;
+    assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
+    // The agency has accepted a shorter ledger as correct.
+    report_head(&mut again, 2, 7).await;
+    // Reports from a superseded session are ignored.
+    report_head(&mut again, 1, 20).await;
+    let mut received = open(&mut again, 2, Some(ledger_head(7))).await;
+    assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(7)))));
+}
+
+#[tokio::test]
+async fn software_that_says_nothing_of_its_book_connects_only_where_none_is_known() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("a.db");
+    let mut first = hub(Store::open(&file).await.unwrap());
+    for _ in 0..2 {
+        let mut received = open(&mut first, 1, None).await;
+        assert!(received.try_recv().is_err(), "it would not know the frame");
+        assert!(first.sessions.contains_key("nih"));
+    }
+    let mut received = open(&mut first, 2, Some(ledger_head(5))).await;
+    assert_eq!(received.try_recv(), Ok(ToNode::KnownLedger(None)));
+    report_head(&mut first, 2, 9).await;
+    first.store_ledger_heads().await;
+    close(&mut first, 2).await;
+    // An older node state was restored, together with the older software.
+    let mut again = hub(Store::open(&file).await.unwrap());
+    for hub in [&mut first, &mut again] {
+        let mut older = open(hub, 3, None).await;
+        let words = "ledger has 9 entries";
+        assert!(is_refused(&mut older, SessionRefusalCode::Version, words));
+        assert!(!hub.sessions.contains_key("nih"));
+    }
+}
+
+#[tokio::test]
+async fn an_older_copy_does_not_take_the_place_of_the_node_that_is_connected() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut hub = hub(Store::open(&dir.path().join("a.db")).await.unwrap());
+    let mut live = open(&mut hub, 1, Some(ledger_head(5))).await;
+    report_head(&mut hub, 1, 9).await;
+    let forked = LedgerMark { mark: [0; 32], ..ledger_head(9) };
+    for older in [Some(ledger_head(5)), Some(forked), None] {
+        let mut copy = open(&mut hub, 2, older).await;
+        assert!(is_replaced(&mut copy, "continues because this one's budget ledger"), "{older:?}");
+        assert!(!is_replaced(&mut live, ""), "{older:?}");
+    }
+    // A node with the complete ledger is taken to be the agency's new machine.
+    let mut moved = open(&mut hub, 3, Some(ledger_head(9))).await;
+    assert!(!is_replaced(&mut moved, "") && is_replaced(&mut live, "started later"));
+    // A copy may also have spent budget itself. It first receives the other ledger's head, and reconnects if its own
+    // ledger contains that head.
+    let mut copy = open(&mut hub, 5, Some(ledger_head(12))).await;
+    assert_eq!(copy.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
+    assert!(is_refused(&mut copy, SessionRefusalCode::Busy, "and reconnects"));
+    assert!(!is_replaced(&mut moved, "") && hub.sessions["nih"].hello.process == Some([3; 16]));
+    let mut again = open(&mut hub, 5, Some(ledger_head(12))).await;
+    assert!(!is_refused(&mut again, SessionRefusalCode::Busy, ""));
+    assert!(is_replaced(&mut moved, "started later"));
+    // If no other node of the agency is connected, the node itself must decide.
+    close(&mut hub, 5).await;
+    let mut older = open(&mut hub, 4, Some(ledger_head(5))).await;
+    assert_eq!(older.try_recv(), Ok(ToNode::KnownLedger(Some(ledger_head(9)))));
+    // The node therefore ends the session, and `status` does not report it as a connection problem.
+    hub.store_ledger_heads().await;
+    close(&mut hub, 4).await;
+    let away = hub.store.outdated_ledgers().await.unwrap();
+    assert!(away.contains_key("nih") && describe_stale_ledger(away["nih"]).contains("out of date"));
+    // The node's operator has resolved the conflict.
+    open(&mut hub, 6, Some(ledger_head(5))).await;
+    report_head(&mut hub, 6, 6).await;
+    close(&mut hub, 6).await;
+    assert!(hub.store.outdated_ledgers().await.unwrap().is_empty());
+}

@@ -1,0 +1,81 @@
+//! Project membership of agencies. Until an agency joins, it receives only the charter, and no studies or jobs.
+//!
+//! Only replies in the current session count, because the agency may have left while disconnected.
+
+use std::collections::HashMap;
+
+use tributary_control_plane::project_file::Project;
+use tributary_control_plane::unix_now;
+use tributary_job::JobSpec;
+use tributary_job::catalogue::Study;
+use tributary_store::{StoreError, StoredProject};
+use tributary_value::calendar::format_utc_date;
+use tributary_wire::reasons::WaitReason;
+use tributary_wire::session::{StudyAnswer, StudyReply};
+
+use super::Hub;
+use super::waiting::Wait;
+
+/// Expiry of an agency's memberships in Unix seconds, by project and dataset.
+#[derive(Debug, Default)]
+pub(super) struct ProjectMemberships(HashMap<String, HashMap<String, i64>>);
+
+/// Why a job of a project does not begin.
+pub(super) enum ProjectBlocker {
+    /// Agencies may yet join.
+    Waits(Wait),
+    /// The project has ended, so no agency can join.
+    Over(String),
+}
+
+impl ProjectMemberships {
+    /// Records a reply if it concerns a project charter.
+    pub(super) fn record_reply(&mut self, study: &Study, reply: &StudyReply) {
+        let Some(project) = study.charter_project() else { return };
+        let until = if reply.answer == StudyAnswer::Approved { reply.until } else { 0 };
+        let datasets = self.0.entry(project.to_owned()).or_default();
+        datasets.insert(study.dataset.clone(), i64::try_from(until).unwrap_or(i64::MAX));
+    }
+
+    /// Returns whether the agency is currently in the project with this dataset.
+    pub(super) fn is_member(&self, (project, dataset): (&str, &str)) -> bool {
+        let until = self.0.get(project).and_then(|datasets| datasets.get(dataset));
+        until.is_some_and(|until| *until > unix_now())
+    }
+}
+
+impl Hub {
+    /// Returns why a job cannot start, if some of its agencies have not joined its project.
+    pub(super) fn project_blocker(
+        &self,
+        spec: &JobSpec,
+        projects: &[StoredProject],
+    ) -> Result<Option<ProjectBlocker>, StoreError> {
+        let Some(name) = spec.project.as_deref() else { return Ok(None) };
+        let is_out = |agency: &&str| {
+            let (session, with) = (self.sessions.get(*agency), (name, spec.dataset.as_str()));
+            !session.is_some_and(|session| self.studies.has_joined(agency, session.id, with))
+        };
+        let out: Vec<&str> = spec.agencies.iter().map(String::as_str).filter(is_out).collect();
+        if out.is_empty() {
+            return Ok(None);
+        }
+        let stored = projects.iter().find(|stored| stored.name == name);
+        let open = stored.filter(|stored| stored.closed_at.is_none());
+        let project = open.map(Project::from_stored).transpose()?;
+        Ok(Some(
+            match project.is_some_and(|project| project.until >= format_utc_date(unix_now())) {
+                true => ProjectBlocker::Waits(Wait {
+                    reason: WaitReason::ProjectNotJoined {
+                        agencies: out.iter().map(|name| (*name).to_owned()).collect(),
+                    },
+                    text: format!(
+                        "waiting for {} to join project {name}; `aggregator project show {name}` shows their answers",
+                        out.join(", ")
+                    ),
+                }),
+                false => ProjectBlocker::Over(format!("project {name} is over")),
+            },
+        ))
+    }
+}

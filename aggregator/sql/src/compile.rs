@@ -1,0 +1,466 @@
+//! Compiles a parsed query and a schema to the minimal set of sums that answers it.
+
+use sqlparser::tokenizer::Location;
+use tributary_job::query::{
+    self, Filter, Formula, Key, MAX_VALUES, Moments, Person, QuerySpec, Selection, Tally,
+};
+
+use crate::ast::{Aggregate, Condition, Having, Name, Order, ParsedQuery, Part, Value, same_name};
+use crate::columns::Columns;
+use crate::refusal::{Refusal, refuse};
+use crate::schema::{Kind, Schema};
+
+/// Number of histogram bins between a column's bounds for a quantile.
+const QUANTILE_BINS: f64 = 128.0;
+
+/// The sums behind a weighted sum or mean: of each column, and of their product.
+const WEIGHTED_PRODUCTS: [[u8; 2]; 3] = [[1, 0], [0, 1], [1, 1]];
+
+/// Options for compiling a query.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Options {
+    /// Standard deviation of the noise divided by the sensitivity.
+    pub noise_multiplier: f64,
+    /// The person-level privacy unit, or `None` for record-level privacy.
+    pub person: Option<Person>,
+    /// Maximum groups per column, and maximum distinct values for a quantile. Agencies accept at most [`MAX_VALUES`].
+    pub max_values: usize,
+    /// Whether a constant that no row can match gives a remark instead of an error. Set where queries cost no budget.
+    pub allows_unknown_values: bool,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let max_values = MAX_VALUES;
+        Self { noise_multiplier: 20.0, person: None, max_values, allows_unknown_values: false }
+    }
+}
+
+/// Builder of the compiled query.
+pub(crate) struct Builder<'a> {
+    pub(crate) options: &'a Options,
+    pub(crate) columns: Columns<'a>,
+    /// Remarks to show with the answer.
+    pub(crate) remarks: Vec<String>,
+    /// The grouping keys, in parsed and compiled form.
+    groups: Vec<(&'a Part, Key)>,
+    tables: Vec<Tally>,
+}
+
+impl ParsedQuery {
+    /// Compiles the query against a schema.
+    ///
+    /// # Errors
+    /// If the query does not fit the schema. The error has the location and a remedy.
+    pub fn compile(&self, schema: &Schema, options: &Options) -> Result<QuerySpec, Refusal> {
+        self.compile_with_remarks(schema, options).map(|(spec, _)| spec)
+    }
+
+    /// Compiles the query, and also returns one-line remarks to show with its answer.
+    ///
+    /// # Errors
+    /// As [`ParsedQuery::compile`].
+    pub fn compile_with_remarks(
+        &self,
+        schema: &Schema,
+        options: &Options,
+    ) -> Result<(QuerySpec, Vec<String>), Refusal> {
+        let (columns, remarks) = (Columns::new(schema), Vec::new());
+        let (groups, tables) = (Vec::new(), Vec::new());
+        let mut builder = Builder { options, columns, remarks, groups, tables };
+        let filter = self.filter.as_ref().map(|filter| builder.filter(filter)).transpose()?;
+        for part in &self.groups {
+            let key = builder.key(part)?;
+            builder.groups.push((part, key));
+        }
+        let mut formulas = Vec::new();
+        for output in &self.outputs {
+            let formula = builder.formula(&output.value, &formulas)?;
+            formulas.push(formula);
+        }
+        let having = self.having.as_ref().map(|having| builder.having(having, &formulas));
+        let having = having.transpose()?;
+        let order = |order: &Order| {
+            let formula = builder.formula(&order.value, &formulas)?;
+            let (descending, missing_first) = (order.descending, order.missing_first);
+            Ok::<_, Refusal>(query::Order { formula, descending, missing_first })
+        };
+        let order = self.order.iter().map(order).collect::<Result<_, _>>()?;
+        if builder.tables.is_empty() && builder.groups.is_empty() {
+            let at = self.outputs.first().map_or_else(Location::empty, |output| output.at);
+            return refuse(at, "the query has no aggregate: use COUNT(*), or AVG of a column");
+        }
+        if let Some(at) = self.filter.as_ref().and_then(Condition::location)
+            && !options.allows_unknown_values
+            && !query::is_possible(filter.as_ref())
+        {
+            return refuse(at, "no row can meet all of these conditions");
+        }
+        let names = self.outputs.iter().map(|output| output.name.clone());
+        let outputs = names.zip(formulas).map(|(name, formula)| query::Output { name, formula });
+        let (columns, limit, offset) = (outputs.collect(), self.limit, self.offset);
+        let answer = Selection { columns, having, order, limit, offset };
+        let remarks = std::mem::take(&mut builder.remarks);
+        Ok((builder.finish(filter, answer), remarks))
+    }
+}
+
+impl<'a> Builder<'a> {
+    /// Builds the query with the fewest row counts that its sums need.
+    fn finish(mut self, filter: Option<Filter>, answer: Selection) -> QuerySpec {
+        // Whether a group exists depends on its unfiltered row count.
+        if !self.groups.is_empty() && self.tables.iter().all(|tally| tally.filter.is_some()) {
+            self.tables.push(Tally { rows: true, ..Tally::default() });
+        }
+        for tally in &mut self.tables {
+            // For one column, counting present values costs nothing beyond counting missing ones, and the two add up
+            // to the row count. With several columns or a mean, counting rows directly is cheaper.
+            match tally.moments.as_mut_slice() {
+                [only] if !tally.rows || only.products.is_empty() => {
+                    tally.rows = false;
+                    only.products.insert(0, [0, 0]);
+                }
+                _ => tally.rows = true,
+            }
+        }
+        QuerySpec {
+            columns: self.columns.read,
+            filter,
+            groups: self.groups.into_iter().map(|(_, key)| key).collect(),
+            tables: self.tables,
+            answer,
+            person: self.options.person.clone(),
+            noise_multiplier: self.options.noise_multiplier,
+            analysis: None,
+        }
+    }
+
+    /// Resolves a column that must be numeric.
+    fn numeric_column(&mut self, name: &Name) -> Result<String, Refusal> {
+        let (column, kind) = self.columns.resolve(name)?;
+        let column_name = &name.text;
+        let problem = match kind.as_ref() {
+            Kind::Number { .. } => return Ok(column),
+            Kind::Text { numbers: Some(bounds), .. } => {
+                return self.columns.use_as_numbers(name, &column, *bounds).map(|()| column);
+            }
+            Kind::Truth => {
+                format!("{column} is true or false: count with COUNT(*) FILTER (WHERE {column})")
+            }
+            Kind::Days(_) => format!(
+                "{column_name} holds dates, but numbers are needed: use EXTRACT(YEAR FROM {column_name}), or GROUP \
+                 BY DATE_TRUNC('month', {column_name})"
+            ),
+            Kind::Text { .. } => format!(
+                "{column} holds text, but numbers are needed: use COUNT({column}) or GROUP BY {column}"
+            ),
+        };
+        refuse(name.at, problem)
+    }
+
+    /// Compiles a grouping key.
+    fn key(&mut self, part: &Part) -> Result<Key, Refusal> {
+        let (name, max_values) = (&part.column, self.options.max_values);
+        let (column, kind) = self.columns.resolve(name)?;
+        let column_name = &name.text;
+        let Some(width) = part.width else {
+            return match kind.as_ref() {
+                Kind::Truth => Ok(Key::Values { column }),
+                Kind::Text { values: Some(values), .. } if values.len() <= max_values => {
+                    self.columns.use_as_text(name, &column).map(|()| Key::Values { column })
+                }
+                Kind::Text { .. } => {
+                    let problem = format!(
+                        "{column} has more than {max_values} values, or none are listed: too many for groups"
+                    );
+                    refuse(name.at, problem)
+                }
+                Kind::Days(days) => match days.numbers(max_values) {
+                    Some(values) => Ok(Key::Numbers { column, values }),
+                    None => {
+                        let problem = format!(
+                            "{column_name} has more than {max_values} periods: use wider ones, as in \
+                             DATE_TRUNC('month', {column_name})"
+                        );
+                        refuse(name.at, problem)
+                    }
+                },
+                Kind::Number { values: Some(values), .. } if values.len() <= max_values => {
+                    Ok(Key::Numbers { column, values: values.clone() })
+                }
+                Kind::Number { min, max, .. } => {
+                    let width = round_bin_width((max - min) / 20.0);
+                    let bands = if width == 1.0 {
+                        format!("FLOOR({column})")
+                    } else {
+                        format!("FLOOR({column} / {width}) * {width}")
+                    };
+                    refuse(
+                        name.at,
+                        format!("{column} has too many numbers for groups: use {bands}"),
+                    )
+                }
+            };
+        };
+        let Kind::Number { min, max, .. } = kind.as_ref() else {
+            return refuse(
+                name.at,
+                format!("FLOOR needs numbers, which {column_name} does not hold"),
+            );
+        };
+        if !(width > 0.0 && part.times.is_finite()) {
+            return refuse(name.at, "bands need a width above 0");
+        }
+        // An extra bin at each end collects out-of-bounds values, which belong to no group.
+        match bin_range(*min, *max, width).filter(|(_, count)| *count as usize + 2 <= max_values) {
+            Some((first, count)) => {
+                let (first, count) = (first - 1, count + 2);
+                Ok(Key::Bands { column, width, first, count, times: part.times })
+            }
+            None => {
+                let wide = round_bin_width((max - min) / 20.0);
+                let problem = format!(
+                    "more than {max_values} bands between {min} and {max}: make them wider, {wide} for example"
+                );
+                refuse(name.at, problem)
+            }
+        }
+    }
+
+    fn formula(&mut self, value: &Value, outputs: &[Formula]) -> Result<Formula, Refusal> {
+        match value {
+            Value::Number(number) => Ok(Formula::Number(*number)),
+            Value::Output(index) => {
+                Ok(outputs.get(*index).cloned().unwrap_or(Formula::Number(0.0)))
+            }
+            Value::Part(part) => self.group(part),
+            Value::Root(of) => Ok(Formula::Root(Box::new(self.formula(of, outputs)?))),
+            Value::Combined(left, by, right) => {
+                let (left, right) = (self.formula(left, outputs)?, self.formula(right, outputs)?);
+                Ok(Formula::Combined { left: Box::new(left), by: *by, right: Box::new(right) })
+            }
+            Value::Aggregate(aggregate, filter, at) => {
+                let filter = filter.as_ref().map(|filter| self.filter(filter)).transpose()?;
+                self.aggregate(aggregate, filter, *at)
+            }
+        }
+    }
+
+    fn having(&mut self, having: &Having, outputs: &[Formula]) -> Result<query::Having, Refusal> {
+        Ok(match having {
+            Having::All(parts) => query::Having::All(self.havings(parts, outputs)?),
+            Having::Any(parts) => query::Having::Any(self.havings(parts, outputs)?),
+            Having::Not(part) => query::Having::Not(Box::new(self.having(part, outputs)?)),
+            Having::Compare(left, is, right) => {
+                let (left, right) = (self.formula(left, outputs)?, self.formula(right, outputs)?);
+                query::Having::Compare { left, is: *is, right }
+            }
+            Having::Missing(value) => query::Having::Missing(self.formula(value, outputs)?),
+        })
+    }
+
+    fn havings(
+        &mut self,
+        parts: &[Having],
+        outputs: &[Formula],
+    ) -> Result<Vec<query::Having>, Refusal> {
+        parts.iter().map(|part| self.having(part, outputs)).collect()
+    }
+
+    /// Resolves a column or binned column to its `GROUP BY` key.
+    fn group(&self, part: &Part) -> Result<Formula, Refusal> {
+        let is = |group: &Part| group.column.matches(&part.column) && group.width == part.width;
+        let Some((index, (group, _))) = (0..).zip(&self.groups).find(|(_, (group, _))| is(group))
+        else {
+            let name = &part.column.text;
+            let problem = format!(
+                "{name}: single rows are never shown. Use an aggregate like AVG({name}), or GROUP BY {name}"
+            );
+            return refuse(part.column.at, problem);
+        };
+        if group.times == part.times {
+            return Ok(Formula::Group(index));
+        }
+        let (left, right) = (Formula::Group(index), Formula::Number(part.times / group.times));
+        let by = query::Operator::Times;
+        Ok(Formula::Combined { left: Box::new(left), by, right: Box::new(right) })
+    }
+
+    /// Returns the index of the table of sums with this filter, adding it if needed.
+    fn table(&mut self, filter: Option<Filter>) -> usize {
+        let plain =
+            |tally: &Tally| tally.bands.is_none() && !tally.persons && tally.filter == filter;
+        if let Some(known) = self.tables.iter().position(plain) {
+            return known;
+        }
+        self.tables.push(Tally { filter, ..Tally::default() });
+        self.tables.len() - 1
+    }
+
+    /// Adds sums of products to the table with this condition.
+    fn add_sums(
+        &mut self,
+        filter: Option<Filter>,
+        columns: Vec<String>,
+        products: &[[u8; 2]],
+    ) -> u32 {
+        let table = self.table(filter);
+        if let Some(tally) = self.tables.get_mut(table) {
+            let index = tally.moments.iter().position(|moments| moments.columns == columns);
+            let index = index.unwrap_or_else(|| {
+                tally.moments.push(Moments { columns, products: Vec::new() });
+                tally.moments.len() - 1
+            });
+            if let Some(moments) = tally.moments.get_mut(index) {
+                let new = products.iter().filter(|product| !moments.products.contains(product));
+                let new: Vec<[u8; 2]> = new.copied().collect();
+                moments.products.extend(new);
+            }
+        }
+        table as u32
+    }
+
+    /// Returns the index of a count-only table, adding it if needed.
+    fn count_table(&mut self, tally: Tally) -> u32 {
+        let known = self.tables.iter().position(|known| *known == tally);
+        let index = known.unwrap_or_else(|| {
+            self.tables.push(tally);
+            self.tables.len() - 1
+        });
+        index as u32
+    }
+
+    fn aggregate(
+        &mut self,
+        aggregate: &Aggregate,
+        filter: Option<Filter>,
+        at: Location,
+    ) -> Result<Formula, Refusal> {
+        Ok(match aggregate {
+            Aggregate::Rows => {
+                let table = self.table(filter);
+                self.tables.get_mut(table).into_iter().for_each(|tally| tally.rows = true);
+                Formula::Rows { table: table as u32 }
+            }
+            Aggregate::Persons(name) => {
+                let person = self.options.person.as_ref();
+                if !person.is_some_and(|person| same_name(&person.column, &name.text)) {
+                    let problem = "COUNT(DISTINCT ...) counts persons only, and only where the privacy unit is a person: other \
+                     values cannot be told apart across agencies";
+                    return refuse(at, problem);
+                }
+                let tally = Tally { filter, persons: true, rows: true, ..Tally::default() };
+                Formula::Rows { table: self.count_table(tally) }
+            }
+            Aggregate::Present(name) => {
+                let column = self.columns.resolve(name)?.0;
+                Formula::Present { table: self.add_sums(filter, vec![column.clone()], &[]), column }
+            }
+            Aggregate::Sum(name) => {
+                let column = self.numeric_column(name)?;
+                Formula::Sum {
+                    table: self.add_sums(filter, vec![column.clone()], &[[1, 0]]),
+                    column,
+                }
+            }
+            Aggregate::Mean(name) => {
+                let column = self.numeric_column(name)?;
+                Formula::Mean {
+                    table: self.add_sums(filter, vec![column.clone()], &[[1, 0]]),
+                    column,
+                }
+            }
+            Aggregate::Variance(name, sample) => {
+                let column = self.numeric_column(name)?;
+                let table = self.add_sums(filter, vec![column.clone()], &[[1, 0], [2, 0]]);
+                Formula::Variance { table, column, sample: *sample }
+            }
+            Aggregate::Correlation(x, y) => {
+                let (x, y) = (self.numeric_column(x)?, self.numeric_column(y)?);
+                let products = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
+                let table = self.add_sums(filter, sorted_pair(&x, &y), &products);
+                Formula::Correlation { table, columns: [x, y] }
+            }
+            Aggregate::Slope(y, x) => {
+                let (y, x) = (self.numeric_column(y)?, self.numeric_column(x)?);
+                let square = if x < y { [2, 0] } else { [0, 2] };
+                let table =
+                    self.add_sums(filter, sorted_pair(&x, &y), &[[1, 0], [0, 1], square, [1, 1]]);
+                Formula::Slope { table, y, x }
+            }
+            Aggregate::WeightedSum(column, weight) => {
+                let (column, weight) = (self.numeric_column(column)?, self.numeric_column(weight)?);
+                let table =
+                    self.add_sums(filter, sorted_pair(&column, &weight), &WEIGHTED_PRODUCTS);
+                Formula::WeightedSum { table, column, weight }
+            }
+            Aggregate::WeightedMean(column, name) => {
+                let (column, weight) = (self.numeric_column(column)?, self.numeric_column(name)?);
+                let bounds = self.columns.read.get(&weight).and_then(query::Column::bounds);
+                if bounds.is_some_and(|(min, _)| min < 0.0) {
+                    let problem = format!(
+                        "the bounds of {weight} allow negative weights: the weight is the second argument, or \
+                         write SUM({weight} * {column}) / SUM({weight})"
+                    );
+                    return refuse(name.at, problem);
+                }
+                let table =
+                    self.add_sums(filter, sorted_pair(&column, &weight), &WEIGHTED_PRODUCTS);
+                Formula::WeightedMean { table, column, weight }
+            }
+            Aggregate::Quantile(name, share) => {
+                let column = self.numeric_column(name)?;
+                let bands = Some(self.quantile_key(name, column)?);
+                let tally = Tally { filter, bands, rows: true, ..Tally::default() };
+                Formula::Quantile { table: self.count_table(tally), at: *share }
+            }
+        })
+    }
+
+    /// Returns a quantile's histogram key: the listed values if there are few, and bins otherwise.
+    fn quantile_key(&mut self, name: &Name, column: String) -> Result<Key, Refusal> {
+        let (_, kind) = self.columns.resolve(name)?;
+        let (min, max, values) = match kind.as_ref() {
+            Kind::Number { min, max, values } => (min, max, values),
+            Kind::Text { numbers: Some((min, max)), .. } => (min, max, &None),
+            Kind::Days(_) => {
+                let problem = "a quantile needs numbers: GROUP BY DATE_TRUNC('month', ...) shows the distribution of dates";
+                return refuse(name.at, problem);
+            }
+            _ => return refuse(name.at, "a quantile needs numbers"),
+        };
+        let exact = self.options.max_values > MAX_VALUES;
+        let few = |values: &&Vec<f64>| {
+            values.len() <= if exact { self.options.max_values } else { QUANTILE_BINS as usize }
+        };
+        if let Some(values) = values.as_ref().filter(few) {
+            return Ok(Key::Numbers { column, values: values.clone() });
+        }
+        let width = (max - min) / QUANTILE_BINS;
+        match bin_range(*min, *max, width) {
+            Some((first, count)) => Ok(Key::Bands { column, width, first, count, times: 1.0 }),
+            None => refuse(name.at, format!("the bounds of {column} are too close for a quantile")),
+        }
+    }
+}
+
+fn sorted_pair(x: &str, y: &str) -> Vec<String> {
+    let mut columns = vec![x.to_owned(), y.to_owned()];
+    columns.sort();
+    columns
+}
+
+/// Returns the first index and the number of the bins of this width that cover the bounds.
+fn bin_range(min: f64, max: f64, width: f64) -> Option<(i64, u32)> {
+    let (first, last) = ((min / width).floor(), (max / width).floor());
+    let count = last - first + 1.0;
+    let fits = first.abs() < 1e15 && (1.0..1e9).contains(&count);
+    fits.then_some((first as i64, count as u32))
+}
+
+/// Rounds up to 1, 2 or 5 times a power of ten.
+fn round_bin_width(width: f64) -> f64 {
+    let power = 10.0_f64.powf(width.log10().floor());
+    let near = [1.0, 2.0, 5.0, 10.0].into_iter().find(|step| step * power >= width);
+    near.unwrap_or(10.0) * power
+}

@@ -1,0 +1,129 @@
+//! The jobs and studies of revoked members. They are reassigned to a name that no member can have, so that a later
+//! holder of the original name does not own them.
+//!
+//! Jobs and studies are opaque to this module.
+
+use time::OffsetDateTime;
+
+use crate::model::{JobState, StoreError};
+use crate::sql::{Transaction, array, map_rows, query};
+
+/// The suffix after the name of a revoked member in stored rows. It is part of the stored format: never reword it.
+const REVOKED_MARK: &str = " (revoked ";
+
+/// The jobs and studies that were open when a member was revoked.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OrphanedWork {
+    /// The unfinished jobs and their states, oldest first.
+    pub jobs: Vec<(String, JobState)>,
+    /// Hashes of the studies that the revocation ended.
+    pub studies: Vec<[u8; 32]>,
+}
+
+/// Detaches all data from a member's name and ends their studies. Also ends their unfinished jobs if `end_jobs` gives a
+/// reason and its code.
+pub(crate) async fn detach_member(
+    tx: &mut Transaction,
+    member: &str,
+    end_jobs: Option<(&str, &str)>,
+    now: i64,
+) -> Result<OrphanedWork, StoreError> {
+    // Lock the job rows to block concurrent steps, which take no other lock on PostgreSQL.
+    let lock =
+        "UPDATE job SET state = state WHERE submitter = $1 AND state IN ('waiting', 'training')";
+    query(lock).bind(member).execute(&mut *tx).await?;
+    let open = "SELECT id, state FROM job WHERE submitter = $1 AND state IN ('waiting', 'training')
+         ORDER BY submitted_at, id";
+    let open = query(open).bind(member).fetch_all(&mut *tx).await?;
+    let jobs = map_rows(&open, |(id, state): (_, String)| Ok((id, state.parse()?)))?;
+    if let Some((reason, code)) = end_jobs {
+        query(
+            "UPDATE job SET state = 'failed', reason = $1, reason_code = $3
+             WHERE submitter = $2 AND state IN ('waiting', 'training')",
+        )
+        .bind(reason)
+        .bind(member)
+        .bind(code)
+        .execute(&mut *tx)
+        .await?;
+    }
+    let studies =
+        "SELECT hash FROM study WHERE submitter = $1 AND ended_at IS NULL ORDER BY at, hash";
+    let studies = query(studies).bind(member).fetch_all(&mut *tx).await?;
+    let studies = map_rows(&studies, |(hash,)| array(hash, "study.hash"))?;
+    let end = "UPDATE study SET ended_at = $1 WHERE submitter = $2 AND ended_at IS NULL";
+    query(end).bind(now).bind(member).execute(&mut *tx).await?;
+    let day = OffsetDateTime::from_unix_timestamp(now).unwrap_or(OffsetDateTime::UNIX_EPOCH).date();
+    let former = format!("{member}{REVOKED_MARK}{day})");
+    for rename in [
+        "UPDATE study SET submitter = $1 WHERE submitter = $2",
+        "UPDATE job SET submitter = $1 WHERE submitter = $2",
+    ] {
+        query(rename).bind(&former).bind(member).execute(&mut *tx).await?;
+    }
+    // The next holder of the name is another person.
+    let forget = "DELETE FROM person_details WHERE subject = $1";
+    query(forget).bind(member).execute(&mut *tx).await?;
+    crate::projects::remove_from_all_projects(tx, member).await?;
+    crate::notifications::forget(tx, member).await?;
+    Ok(OrphanedWork { jobs, studies })
+}
+
+/// Returns the member name of a submitter, without the revocation suffix.
+#[must_use]
+pub fn member_of(submitter: &str) -> &str {
+    submitter.split_once(REVOKED_MARK).map_or(submitter, |(member, _)| member)
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
+
+    use super::*;
+    use crate::testing::{KEY, database};
+    use crate::{Destination, Store, schema};
+
+    #[tokio::test]
+    async fn an_upgrade_changes_nothing_for_those_who_have_access() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.db");
+        let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
+        let pool = SqlitePoolOptions::new().connect_with(options).await.unwrap();
+        let mut before = tributary_daemon::database::migrator(schema::STEPS);
+        let old = before.migrations.iter().filter(|step| step.version < 95).cloned();
+        before.migrations = old.collect::<Vec<_>>().into();
+        before.run(&pool).await.unwrap();
+        for statement in [
+            "INSERT INTO person VALUES ('researcher/ada', 5, NULL), ('researcher/bob', 5, 90000)",
+            "INSERT INTO study VALUES (zeroblob(32), '{}', 'researcher/ada', 7),
+                 (x'0101010101010101010101010101010101010101010101010101010101010101', '{}', 'researcher/bob', 6)",
+            "INSERT INTO job (id, name, specification, submitted_at, state, submitter) VALUES
+                 ('a', 'toy', '', 1, 'training', 'researcher/ada'), ('b', 'toy', '', 2, 'training', 'researcher/bob'),
+                 ('c', 'toy', '', 3, 'done', 'local')",
+        ] {
+            sqlx::query(statement).execute(&pool).await.unwrap();
+        }
+        pool.close().await;
+        let store = Store::open(&path).await.unwrap();
+        let jobs = store.jobs().await.unwrap();
+        let jobs: Vec<_> = jobs.iter().map(|job| (job.submitter.as_str(), job.state)).collect();
+        let former = "researcher/bob (revoked 1970-01-02)";
+        let [training, done] = [JobState::Training, JobState::Done];
+        assert_eq!(jobs, [("researcher/ada", training), (former, training), ("local", done)]);
+        let studies = store.studies().await.unwrap();
+        let studies = studies.iter().map(|study| (study.submitter.as_str(), study.ended_at));
+        let expected = [("researcher/ada", None), (former, Some(90_000))];
+        assert_eq!(studies.collect::<Vec<_>>(), expected);
+
+        // Nor does a move of that state to a server and back.
+        let Some(postgres) = tributary_launcher::Postgres::shared().unwrap() else { return };
+        let (server, back) = (database(&postgres), dir.path().join("back.db"));
+        store.copy_to(&Destination::Server(server.clone()), None, &KEY).await.unwrap();
+        let there = Store::connect(&server, dir.path(), &KEY).await.unwrap();
+        there.copy_to(&Destination::File(back.clone()), None, &KEY).await.unwrap();
+        let back = Store::open(&back).await.unwrap();
+        assert_eq!(back.jobs().await.unwrap(), store.jobs().await.unwrap());
+        assert_eq!(back.studies().await.unwrap(), store.studies().await.unwrap());
+        assert_eq!(back.persons().await.unwrap(), store.persons().await.unwrap());
+    }
+}

@@ -1,0 +1,64 @@
+//! Conformance checks for the jobs and studies of revoked members.
+
+use super::certificate;
+use crate::access::revoked_members::{OrphanedWork, member_of};
+use crate::{JobState, Store, StoreError, StoredStudy};
+
+#[allow(clippy::unwrap_used)]
+pub(super) async fn nobody_takes_over_what_others_have_left(store: &Store) {
+    let study = |number: u8| StoredStudy {
+        hash: [number; 32],
+        text: String::new(),
+        submitter: "researcher/eve".to_owned(),
+        at: 1,
+        ended_at: None,
+    };
+    let enrol = async |token: u8, key: u8, now| {
+        store.put_token(&[token; 32], "researcher/eve", 900).await.unwrap();
+        let certificate = certificate("researcher/eve", key, None);
+        store.enrol(&[token; 32], None, &certificate, now).await.unwrap().unwrap();
+    };
+    enrol(0x51, 0xa0, 100).await;
+    for id in ["eve-1", "eve-2", "eve-3"] {
+        store.submit(id, "toy", "spec", "researcher/eve", 100, None).await.unwrap();
+    }
+    let done = crate::Commit { state: Some((JobState::Done, "all".into())), ..Default::default() };
+    store.commit("eve-1", &done).await.unwrap();
+    assert!(store.put_study(&study(0x61)).await.unwrap());
+    let before = store.study_changes().await.unwrap();
+
+    // The name is revoked and reassigned within the same second.
+    let left = store.revoke("researcher/eve", Some(("eve is gone", "gone")), 200).await.unwrap();
+    let waited = |id: &str| (id.to_owned(), JobState::Waiting);
+    let expected =
+        OrphanedWork { jobs: vec![waited("eve-2"), waited("eve-3")], studies: vec![[0x61; 32]] };
+    assert_eq!(left, Some(expected));
+    assert_eq!(store.study_changes().await.unwrap(), (before.0, before.1 + 1));
+    let refused = store.submit("eve-4", "toy", "spec", "researcher/eve", 200, None).await;
+    assert!(matches!(refused, Err(StoreError::MemberRevoked(who)) if who == "researcher/eve"));
+    assert!(!store.put_study(&study(0x62)).await.unwrap());
+    enrol(0x52, 0xa1, 200).await;
+    store.submit("eve-5", "toy", "spec", "researcher/eve", 200, None).await.unwrap();
+    for (id, state, reason) in [
+        ("eve-1", JobState::Done, "all"),
+        ("eve-2", JobState::Failed, "eve is gone"),
+        ("eve-5", JobState::Waiting, ""),
+    ] {
+        let job = store.job(id).await.unwrap().unwrap();
+        assert_eq!((job.state, job.reason.as_str()), (state, reason), "{id}");
+        assert_eq!(job.reason_code.as_deref(), (id == "eve-2").then_some("gone"), "{id}");
+        let own = job.submitter == "researcher/eve";
+        assert_eq!((own, member_of(&job.submitter)), (id == "eve-5", "researcher/eve"), "{id}");
+    }
+    let kept = store.studies().await.unwrap();
+    let kept = kept.iter().find(|study| study.hash == [0x61; 32]).unwrap();
+    let former = "researcher/eve (revoked 1970-01-01)";
+    assert_eq!((kept.submitter.as_str(), kept.ended_at), (former, Some(200)));
+
+    // The next holder's job continues, because this revocation does not end jobs.
+    let left = store.revoke("researcher/eve", None, 90_000).await.unwrap().unwrap();
+    assert_eq!((left.jobs, left.studies), (vec![waited("eve-5")], vec![]));
+    let job = store.job("eve-5").await.unwrap().unwrap();
+    assert_eq!(job.submitter, "researcher/eve (revoked 1970-01-02)");
+    assert_eq!(job.state, JobState::Waiting);
+}

@@ -1,0 +1,103 @@
+//! The last reported head of each agency's budget ledger.
+//!
+//! Marks are opaque here: only the agency can interpret them.
+
+use std::collections::BTreeMap;
+
+use crate::Store;
+use crate::model::StoreError;
+use crate::sql::{Query, array, map_rows, query, query_as};
+
+/// The head of an agency's budget ledger.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredLedgerHead {
+    /// The agency.
+    pub agency: String,
+    /// Number of ledger entries.
+    pub entries: u64,
+    /// An opaque value by which the agency recognises the last entry.
+    pub mark: [u8; 32],
+}
+
+impl Store {
+    /// Stores ledger heads, replacing the agencies' previous ones.
+    pub async fn put_ledger_heads(&self, heads: &[StoredLedgerHead]) -> Result<(), StoreError> {
+        let mut tx = self.pool.begin().await?;
+        for StoredLedgerHead { agency, entries, mark } in heads {
+            query("INSERT INTO book (agency, entries, mark) VALUES ($1, $2, $3)
+                 ON CONFLICT (agency) DO UPDATE SET entries = excluded.entries, mark = excluded.mark,
+                     away_since = NULL")
+                .bind(agency)
+                .bind(entries)
+                .bind(mark)
+                .execute(&mut tx)
+                .await?;
+        }
+        tx.commit().await
+    }
+
+    /// Returns all ledger heads, ordered by agency.
+    pub async fn ledger_heads(&self) -> Result<Vec<StoredLedgerHead>, StoreError> {
+        self.fetch_ledger_heads(query("SELECT agency, entries, mark FROM book ORDER BY agency"))
+            .await
+    }
+
+    /// Returns one agency's ledger head.
+    pub async fn ledger_head(&self, agency: &str) -> Result<Option<StoredLedgerHead>, StoreError> {
+        let select = query("SELECT agency, entries, mark FROM book WHERE agency = $1");
+        Ok(self.fetch_ledger_heads(select.bind(agency)).await?.pop())
+    }
+
+    async fn fetch_ledger_heads(&self, select: Query) -> Result<Vec<StoredLedgerHead>, StoreError> {
+        map_rows(&select.fetch_all(&self.pool).await?, |(agency, entries, mark)| {
+            Ok(StoredLedgerHead { agency, entries, mark: array(mark, "a budget ledger head")? })
+        })
+    }
+
+    /// Records since when (Unix seconds) a node has refused to connect because its ledger is outdated. `None`, or the
+    /// next reported head, clears this.
+    pub async fn set_ledger_outdated(
+        &self,
+        agency: &str,
+        since: Option<i64>,
+    ) -> Result<(), StoreError> {
+        let update = query("UPDATE book SET away_since = $1 WHERE agency = $2");
+        update.bind(since).bind(agency).execute(&self.pool).await?;
+        Ok(())
+    }
+
+    /// Returns the agencies whose nodes refuse to connect because of an outdated ledger, and since when.
+    pub async fn outdated_ledgers(&self) -> Result<BTreeMap<String, i64>, StoreError> {
+        let select = "SELECT agency, away_since FROM book WHERE away_since IS NOT NULL";
+        let rows: Vec<(String, i64)> = query_as(select).fetch_all(&self.pool).await?;
+        Ok(rows.into_iter().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_newest_word_of_an_agency_counts_and_others_stay() {
+        crate::testing::on_both(async |store| {
+            let book = |agency: &str, entries| StoredLedgerHead {
+                agency: agency.to_owned(),
+                entries,
+                mark: [entries as u8; 32],
+            };
+            store.put_ledger_heads(&[book("nasa", 5), book("nih", 9)]).await.unwrap();
+            // A shorter ledger is stored too, because the agency has accepted it.
+            store.put_ledger_heads(&[book("nih", 7)]).await.unwrap();
+            assert_eq!(store.ledger_heads().await.unwrap(), [book("nasa", 5), book("nih", 7)]);
+            for agency in ["nasa", "nih"] {
+                store.set_ledger_outdated(agency, Some(9)).await.unwrap();
+            }
+            store.put_ledger_heads(&[book("nih", 8)]).await.unwrap();
+            assert_eq!(store.outdated_ledgers().await.unwrap(), [("nasa".to_owned(), 9)].into());
+            store.set_ledger_outdated("nasa", None).await.unwrap();
+            assert!(store.outdated_ledgers().await.unwrap().is_empty());
+        })
+        .await;
+    }
+}

@@ -1,0 +1,145 @@
+//! A cancellation-safe connection that returns to the pool only without an open transaction or statement.
+//!
+//! sqlx's own transaction stays open, with its locks, if the future that begins it is dropped. That happens to a
+//! request handler whose client disconnects.
+
+use std::sync::Arc;
+
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::PgConnection;
+use sqlx::{AssertSqlSafe, Executor as _, Postgres};
+use tokio::runtime::Handle;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
+
+use super::{CONNECT_TIMEOUT, STATEMENT_TIMEOUT, errors, escaped};
+use crate::failure_cause::FailureCause;
+use crate::model::StoreError;
+use crate::sql::{Row, Statement, StatementResult, Value};
+
+/// A connection, with its transaction if one was begun.
+pub(crate) struct ConnectionGuard {
+    /// `None` while a response is pending, and permanently if none arrived.
+    connection: Option<PoolConnection<Postgres>>,
+    in_transaction: bool,
+    /// The guard that allows this connection to request the write lock.
+    turn: Option<OwnedMutexGuard<()>>,
+    name: Arc<str>,
+}
+
+/// Closes a connection that is dropped while a response is pending, so that the server rolls back.
+struct InFlightGuard(Option<PoolConnection<Postgres>>);
+
+/// A request to the server.
+enum Request {
+    /// Several statements without values.
+    Script(String),
+    Statement(Statement),
+}
+
+impl ConnectionGuard {
+    pub(super) fn new(connection: PoolConnection<Postgres>, name: Arc<str>) -> Self {
+        Self { connection: Some(connection), in_transaction: false, turn: None, name }
+    }
+
+    pub(super) async fn begin(
+        &mut self,
+        script: String,
+        turn: Option<OwnedMutexGuard<()>>,
+    ) -> Result<(), StoreError> {
+        (self.in_transaction, self.turn) = (true, turn);
+        self.round_trip(Request::Script(script)).await.map(drop)
+    }
+
+    pub(in crate::sql) async fn run(
+        &mut self,
+        statement: Statement,
+    ) -> Result<StatementResult, StoreError> {
+        self.round_trip(Request::Statement(statement)).await
+    }
+
+    pub(in crate::sql) async fn commit(mut self) -> Result<(), StoreError> {
+        // After an error, `COMMIT` alone would roll back and report success.
+        match self.round_trip(Request::Script("SELECT 1; COMMIT".to_owned())).await {
+            Ok(_) => {
+                self.in_transaction = false;
+                Ok(())
+            }
+            Err(StoreError::Server { database, cause: FailureCause::Unreachable, error }) => {
+                Err(StoreError::CommitUnconfirmed { database, error })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn round_trip(&mut self, request: Request) -> Result<StatementResult, StoreError> {
+        let mut busy = InFlightGuard(self.connection.take());
+        let answer = match &mut busy.0 {
+            Some(connection) => timeout(STATEMENT_TIMEOUT, send(connection, request)).await.ok(),
+            None => None,
+        };
+        let answer = answer.unwrap_or_else(|| Err(errors::timeout_error()));
+        let answer = answer.map_err(|error| errors::to_store_error(&self.name, error));
+        // Discard the connection, so that the next one can reach a new primary.
+        let is_lost = |error: &StoreError| {
+            matches!(error.failure_cause(), FailureCause::Unreachable | FailureCause::ReadOnly)
+        };
+        if !answer.as_ref().is_err_and(is_lost) {
+            self.connection = busy.0.take();
+        }
+        answer
+    }
+}
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        if !self.in_transaction {
+            return;
+        }
+        let (mut busy, turn) = (InFlightGuard(self.connection.take()), self.turn.take());
+        let Ok(runtime) = Handle::try_current() else { return };
+        runtime.spawn(async move {
+            let _turn = turn;
+            let Some(connection) = busy.connection() else { return };
+            let back =
+                timeout(CONNECT_TIMEOUT, send(connection, Request::Script("ROLLBACK".to_owned())));
+            if matches!(back.await, Ok(Ok(_))) {
+                drop(busy.0.take());
+            }
+        });
+    }
+}
+
+impl InFlightGuard {
+    fn connection(&mut self) -> Option<&mut PgConnection> {
+        self.0.as_deref_mut()
+    }
+}
+
+impl Drop for InFlightGuard {
+    fn drop(&mut self) {
+        drop(self.0.take().map(PoolConnection::detach));
+    }
+}
+
+async fn send(on: &mut PgConnection, request: Request) -> Result<StatementResult, sqlx::Error> {
+    let mut answer = StatementResult::default();
+    let statement = match request {
+        Request::Script(script) => return on.execute(AssertSqlSafe(script)).await.map(|_| answer),
+        Request::Statement(statement) => statement,
+    };
+    let mut query = sqlx::query(AssertSqlSafe(statement.text));
+    for value in statement.values {
+        query = match value {
+            Value::Integer(integer) => query.bind(integer),
+            Value::Text(text) => query.bind(text.map(escaped)),
+            Value::Bytes(bytes) => query.bind(bytes),
+        };
+    }
+    if statement.wants_rows {
+        answer.rows = query.fetch_all(on).await?.into_iter().map(Row::Postgres).collect();
+    } else {
+        answer.changed = query.execute(on).await?.rows_affected();
+    }
+    Ok(answer)
+}

@@ -1,0 +1,86 @@
+//! The JSON body of a webhook call: the notification itself, or the message format of Slack, Microsoft Teams or Google
+//! Chat.
+
+use serde_json::{Value, json};
+use url::Url;
+
+use super::notice::{Notification, Sender};
+
+/// The value of `format` for a webhook.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BodyFormat {
+    Json,
+    Slack,
+    Teams,
+    GoogleChat,
+}
+
+impl BodyFormat {
+    pub(super) fn parse(name: &str) -> Result<Self, String> {
+        match name {
+            "json" => Ok(Self::Json),
+            "slack" => Ok(Self::Slack),
+            "teams" => Ok(Self::Teams),
+            "google-chat" => Ok(Self::GoogleChat),
+            _ => Err(format!("format = {name:?}: choose json, slack, teams or google-chat")),
+        }
+    }
+
+    /// The format that an address implies. Paths are compared, too, because government clouds and gateways use other hosts.
+    pub(super) fn from_address(url: &Url) -> Self {
+        let (host, path) = (url.host_str().unwrap_or_default(), url.path());
+        if host == "chat.googleapis.com" || path.starts_with("/v1/spaces/") {
+            Self::GoogleChat
+        } else if path.ends_with("/paths/invoke") || path.starts_with("/webhookb2/") {
+            Self::Teams
+        } else if ["hooks.slack.com", "hooks.slack-gov.com"].contains(&host) {
+            Self::Slack
+        } else {
+            Self::Json
+        }
+    }
+
+    pub(super) fn body(self, notice: &Notification, sender: &Sender) -> Value {
+        let text = without_markup(&format!("{}: {}", sender.name, notice.text));
+        let added = match self {
+            // Slack decodes HTML entities, even without formatting.
+            Self::Slack => return json!({ "text": text.replace('&', "&amp;"), "mrkdwn": false }),
+            // Google Chat answers 400 to any field that its `Message` lacks.
+            Self::GoogleChat => return json!({ "text": text }),
+            Self::Json => vec![("text", text.into())],
+            // Workflows ignore other fields. They stay because Azure Logic Apps, which may read them, have the same addresses.
+            Self::Teams => vec![
+                ("type", "message".into()),
+                ("attachments", json!([adaptive_card(&text)])),
+                ("text", text.into()),
+            ],
+        };
+        let mut body = notice.to_json(sender);
+        if let Some(fields) = body.as_object_mut() {
+            fields.extend(added.into_iter().map(|(name, value)| (name.to_owned(), value)));
+        }
+        body
+    }
+}
+
+/// The attachment that the Teams trigger "When a Teams webhook request is received" posts.
+fn adaptive_card(text: &str) -> Value {
+    json!({
+        "contentType": "application/vnd.microsoft.card.adaptive",
+        "contentUrl": null,
+        "content": {
+            "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+            "type": "AdaptiveCard",
+            "version": "1.2",
+            "body": [{ "type": "TextBlock", "text": text, "wrap": true }],
+        },
+    })
+}
+
+/// Replaces the characters that chat tools would interpret as a mention or a named link.
+fn without_markup(text: &str) -> String {
+    text.replace('<', "\u{2039}")
+        .replace('>', "\u{203a}")
+        .replace('@', "\u{ff20}")
+        .replace("](", "] (")
+}

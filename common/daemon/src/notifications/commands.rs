@@ -1,0 +1,141 @@
+//! Implements `follow list`, `follow test` and the target checks of `check-config` for both daemons.
+
+use anyhow::ensure;
+use tributary_value::terminal::align_columns;
+
+use super::follower::Source;
+use super::notice::{Notification, Sender};
+use super::target::Target;
+
+const NO_TARGETS: &str = "no notification targets: the settings have no [[follow]]";
+
+/// The command `follow`. `Dir` is the daemon's option that names its data directory.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command<Dir: clap::Args> {
+    /// List the notification targets, the events that each receives, and the number not yet delivered.
+    List(Dir),
+    /// Send a test notification to each target and report any failures.
+    Test {
+        /// The data directory.
+        #[command(flatten)]
+        dir: Dir,
+        /// Test only this target, named as in `follow list`.
+        #[arg(value_name = "TARGET")]
+        name: Option<String>,
+    },
+}
+
+impl<Dir: clap::Args> Command<Dir> {
+    /// Returns the data directory option.
+    pub fn dir(&self) -> &Dir {
+        let (Self::List(dir) | Self::Test { dir, .. }) = self;
+        dir
+    }
+
+    /// Runs the command. `source` opens the audit log, and is not awaited for a test.
+    ///
+    /// # Errors
+    /// If the audit log cannot be read or a test notification is not delivered.
+    pub async fn run<S: Source>(
+        &self,
+        targets: &[Target],
+        sender: &Sender,
+        source: impl Future<Output = anyhow::Result<S>>,
+    ) -> anyhow::Result<()> {
+        match self {
+            Self::List(_) => list_targets(&source.await?, targets).await,
+            Self::Test { name, .. } => {
+                send_test_notifications(targets, name.as_deref(), sender).await
+            }
+        }
+    }
+}
+
+/// Returns warnings about the targets without sending anything. The warnings do not prevent a daemon from starting.
+pub fn check(targets: &[Target]) -> Vec<String> {
+    let warning = |target: &Target| {
+        target.check().err().map(|problem| format!("[[follow]] {}: {problem}", target.name))
+    };
+    targets.iter().filter_map(warning).collect()
+}
+
+/// Prints the events that each target receives and the number pending.
+///
+/// # Errors
+/// If the audit log cannot be read.
+async fn list_targets<S: Source>(source: &S, targets: &[Target]) -> anyhow::Result<()> {
+    if targets.is_empty() {
+        println!("{NO_TARGETS}");
+        return Ok(());
+    }
+    let (cursors, length) = (source.cursors().await?, source.length().await?);
+    let mut rows = vec![["target", "due", "gets"].map(str::to_owned).to_vec()];
+    for target in targets {
+        let due = match (cursors.get(&target.cursor_name()), &target.kinds) {
+            (None, _) => "new: restart the daemon".to_owned(),
+            (Some(cursor), None) => length.saturating_sub(*cursor).to_string(),
+            (Some(cursor), Some(_)) => count_pending(source, target, *cursor).await?.to_string(),
+        };
+        let gets = target.kinds.as_ref().map_or("the whole audit log".into(), |all| all.join(", "));
+        rows.push(vec![target.name.clone(), due, gets]);
+    }
+    align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
+    Ok(())
+}
+
+/// Counts the notifications for `target` from `cursor` onwards.
+async fn count_pending<S: Source>(
+    source: &S,
+    target: &Target,
+    mut cursor: u64,
+) -> anyhow::Result<u64> {
+    let mut due = 0;
+    loop {
+        let lines = source.lines(cursor, 1024).await?;
+        if lines.is_empty() {
+            return Ok(due);
+        }
+        cursor += lines.len() as u64;
+        for line in lines {
+            due += u64::from(target.wants(&S::summarize(&serde_json::from_str(&line)?)));
+        }
+    }
+}
+
+/// Sends a test notification to the named target, or to all, and prints the results. No cursor advances.
+///
+/// # Errors
+/// If the target does not exist or a delivery fails.
+pub(super) async fn send_test_notifications(
+    targets: &[Target],
+    name: Option<&str>,
+    sender: &Sender,
+) -> anyhow::Result<()> {
+    ensure!(!targets.is_empty(), NO_TARGETS);
+    let chosen: Vec<_> =
+        targets.iter().filter(|one| name.is_none_or(|is| one.name == is)).collect();
+    let names: Vec<_> = targets.iter().map(|target| target.name.as_str()).collect();
+    ensure!(!chosen.is_empty(), "no target has that name; there are {}", names.join(", "));
+    let mut failed = Vec::new();
+    for target in chosen {
+        let (notices, done) = match target.is_log_copy() {
+            true => (Vec::new(), "can be written; it receives only signed entries"),
+            false => (vec![Notification::test()], "accepted a test notification"),
+        };
+        let (result, report) = target.deliver(&notices, sender).await;
+        let name = &target.name;
+        let warnings = report.warnings.iter().map(|warning| format!("{name}: {warning}"));
+        if report.dropped > 0 {
+            failed.extend(warnings);
+        } else {
+            warnings.for_each(|warning| eprintln!("warning: {warning}"));
+        }
+        match result {
+            Ok(()) if report.dropped > 0 => {}
+            Ok(()) => println!("{name} {done}"),
+            Err(failure) => failed.push(format!("{name} was not notified: {}", failure.problem)),
+        }
+    }
+    ensure!(failed.is_empty(), "{}", failed.join("\n"));
+    Ok(())
+}

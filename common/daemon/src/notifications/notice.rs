@@ -1,0 +1,115 @@
+//! Audit events in the form sent to targets. Untrusted text is reduced to a single line without links.
+
+use std::time::{Duration, SystemTime};
+
+use serde_json::{Value, json};
+use tributary_ledger::Entry;
+use tributary_value::calendar::format_utc;
+use tributary_value::terminal::printable;
+
+/// Maximum length of the text, in characters. Chat tools reject long messages, and the audit entry keeps the full text.
+const MAX_TEXT_CHARS: usize = 1000;
+
+/// The daemon that sends the notifications.
+#[derive(Debug, Clone)]
+pub struct Sender {
+    /// The program name, as it appears in syslog.
+    pub program: &'static str,
+    /// The instance name: the agency, or the aggregator's host.
+    pub name: String,
+}
+
+/// The human-readable summary of an audit event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EventSummary {
+    /// The kind, as named in the `only` setting. `None` if only whole-log targets receive the event.
+    pub kind: Option<&'static str>,
+    /// A sentence that describes the event.
+    pub text: String,
+}
+
+/// A notification of one audit event.
+#[derive(Debug, Clone)]
+pub(super) struct Notification {
+    /// The entry's hash, which is stable across retries.
+    pub(super) id: String,
+    /// The event's timestamp, in RFC 3339 format.
+    pub(super) at: String,
+    pub(super) kind: String,
+    pub(super) text: String,
+    /// The signed log line. Empty in a test notification.
+    pub(super) line: String,
+    /// The entry's sequence number. Zero in a test notification.
+    pub(super) sequence: u64,
+}
+
+impl Notification {
+    pub(super) fn from_entry(entry: Entry, line: String, summary: &EventSummary) -> Self {
+        let kind = summary.kind.map_or(entry.kind, str::to_owned);
+        let text = safe_text(&summary.text);
+        Self { id: entry.hash, at: entry.at, kind, text, line, sequence: entry.sequence }
+    }
+
+    /// Creates a test notification, which has no audit entry.
+    pub(super) fn test() -> Self {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let by = printable(&tributary_process::describe_account());
+        Self {
+            id: format!("test-{}", now.as_nanos()),
+            at: format_utc(now.as_secs()),
+            kind: "test".into(),
+            text: format!("a test by {by}: notifications arrive here"),
+            line: String::new(),
+            sequence: 0,
+        }
+    }
+
+    /// Returns the machine-readable form.
+    pub(super) fn to_json(&self, sender: &Sender) -> Value {
+        let Self { id, at, kind, text, line, .. } = self;
+        let entry: Value = serde_json::from_str(line).unwrap_or_default();
+        let (program, from) = (sender.program, &sender.name);
+        json!({ "id": id, "at": at, "kind": kind, "text": text, "program": program, "from": from, "entry": entry })
+    }
+}
+
+/// Names the entries of one call for the log, by their `sequence`.
+pub(super) fn entry_range(notices: &[Notification]) -> String {
+    match notices {
+        [] => "no entry".to_owned(),
+        [only] => format!("entry {}", only.sequence),
+        [first, .., last] => format!("entries {} to {}", first.sequence, last.sequence),
+    }
+}
+
+/// Whether to warn that a certificate will expire: it is in both its last week and the last quarter of its lifetime.
+/// Renewal normally happens when a third remains.
+pub fn expires_soon(begins: SystemTime, ends: SystemTime, now: SystemTime) -> bool {
+    const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+    let life = ends.duration_since(begins).unwrap_or_default();
+    ends.duration_since(now).is_ok_and(|left| left < WEEK.min(life / 4))
+}
+
+/// Untrusted text as one bounded line without links.
+pub(super) fn safe_text(text: &str) -> String {
+    truncate_text(&without_links(&printable(text)), MAX_TEXT_CHARS)
+}
+
+/// Defangs URLs, because a notification carries the daemon's name but may quote untrusted text. Dots are escaped too,
+/// since mail clients turn bare host names into links.
+fn without_links(text: &str) -> String {
+    let word = |word: &str| match word.contains("://") || word.to_ascii_lowercase().contains("www.")
+    {
+        true => word.replace("://", "[:]//").replace('.', "[.]"),
+        false => word.to_owned(),
+    };
+    text.split_inclusive(' ').map(word).collect()
+}
+
+/// Truncates `text` to at most `max_chars` characters, including an ellipsis.
+pub(super) fn truncate_text(text: &str, max_chars: usize) -> String {
+    match text.chars().nth(max_chars) {
+        Some(_) => text.chars().take(max_chars.saturating_sub(3)).chain("...".chars()).collect(),
+        None => text.to_owned(),
+    }
+}

@@ -1,0 +1,255 @@
+//! POST requests to a web hook or a collector, with a token or the signature of Standard Webhooks.
+//!
+//! No redirect is followed, and no error contains the path or the token, which are secrets.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+use url::Url;
+use zeroize::Zeroizing;
+
+use super::chat::BodyFormat;
+use super::config::FollowConfig;
+use super::delivery::{Failure, FailureKind};
+use super::network::{self, Server, TIMEOUT};
+use super::notice::{Notification, Sender};
+use super::otlp;
+use crate::{https, tls_trust};
+
+/// Time after which the system's trust store is reloaded, in case an authority has been removed.
+const CLIENT_CACHE_LIFETIME: Duration = Duration::from_secs(60);
+
+/// Maximum number of bytes read from a response.
+const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
+
+/// Minimum length of a URL component that is redacted. Shorter ones, such as `v1`, are not secret.
+const MIN_SECRET_BYTES: usize = 8;
+
+/// A web hook.
+#[derive(Clone)]
+pub(super) struct WebHook {
+    url: Url,
+    is_collector: bool,
+    /// `None` to infer the format from the address.
+    format: Option<BodyFormat>,
+    path: Option<PathBuf>,
+    token: Option<PathBuf>,
+    secret: Option<PathBuf>,
+    ca: Option<PathBuf>,
+    /// The cached client, with the contents of `ca` and its creation time. Loading the system's trust store is slow.
+    cached_client: Arc<Mutex<Option<(String, Instant, ureq::Agent)>>>,
+}
+
+impl WebHook {
+    pub(super) fn parse(config: &FollowConfig, dir: &Path) -> Result<Self, String> {
+        config.check_allowed_settings(&[
+            "format",
+            "path_file",
+            "token_file",
+            "secret_file",
+            "ca",
+        ])?;
+        let collector = config.to.strip_prefix("otlp+");
+        let mut url = network::parse_url(collector.unwrap_or(&config.to))?;
+        let is_loopback = Server::from_url(&url, 0)?.is_loopback();
+        if url.scheme() == "http" && !is_loopback {
+            return Err("use https, since http to another machine is unencrypted".into());
+        }
+        if config.path_file.is_some() && (url.path() != "/" || url.query().is_some()) {
+            return Err("with `path_file`, `to` must have only a scheme and a host".into());
+        }
+        if collector.is_some() && url.path() == "/" {
+            url.set_path(otlp::PATH);
+        }
+        let is_collector = collector.is_some();
+        let format = match config.format.as_deref().map(BodyFormat::parse).transpose()? {
+            Some(_) if is_collector => return Err("a collector has no `format`".into()),
+            None | Some(BodyFormat::Json) if config.whole_record => Some(BodyFormat::Json),
+            Some(_) if config.whole_record => {
+                return Err("the whole audit log needs format = \"json\"".into());
+            }
+            format => format,
+        };
+        let [path, token, secret, ca] =
+            [&config.path_file, &config.token_file, &config.secret_file, &config.ca]
+                .map(|file| file.as_ref().map(|file| dir.join(file)));
+        Ok(Self {
+            url,
+            is_collector,
+            format,
+            path,
+            token,
+            secret,
+            ca,
+            cached_client: Arc::default(),
+        })
+    }
+
+    /// Scheme, host and port.
+    pub(super) fn origin(&self) -> String {
+        self.url.origin().ascii_serialization()
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.address()?;
+        self.token.as_deref().map(network::read_secret_line).transpose()?;
+        self.secret.as_deref().map(signing_key).transpose()?;
+        self.agent().map(drop)
+    }
+
+    pub(super) fn send(&self, notice: &Notification, sender: &Sender) -> Result<(), Failure> {
+        let format = self.format.unwrap_or(BodyFormat::from_address(&self.address()?));
+        self.post(&notice.id, &format.body(notice, sender)).map(drop)
+    }
+
+    /// Posts `json` and returns the response body with secrets redacted. `id` must be stable across retries.
+    pub(super) fn post(&self, id: &str, json: &Value) -> Result<String, Failure> {
+        let address = self.address()?;
+        let token = self.token.as_deref().map(network::read_secret_line).transpose()?;
+        let body = json.to_string();
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let mut request = self
+            .agent()?
+            .post(address.as_str())
+            .header("content-type", "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", now.to_string());
+        if let Some(token) = &token {
+            request = request.header("authorization", format!("Bearer {}", token.as_str()));
+        }
+        if let Some(file) = &self.secret {
+            let signed = format!("{id}.{now}.{body}");
+            let signature = STANDARD.encode(hmac::sign(&signing_key(file)?, signed.as_bytes()));
+            request = request.header("webhook-signature", format!("v1,{signature}"));
+        }
+        let response = match request.send(body.as_bytes()) {
+            Ok(response) => response,
+            Err(ureq::Error::BadUri(_)) => {
+                return Err("its address cannot be used".to_owned().into());
+            }
+            Err(error) => {
+                // Drop the cached client, because the trust store may change before the next attempt.
+                *self.cached_client.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                let explained = tls_trust::explain(&error, "ca");
+                return Err(explained.unwrap_or_else(|| error.to_string()).into());
+            }
+        };
+        let (status, retry_after) = (response.status(), retry_after(response.headers()));
+        let mut bytes = Vec::new();
+        // The status applies even if the body is truncated.
+        let _ = response.into_body().into_reader().take(MAX_RESPONSE_BYTES).read_to_end(&mut bytes);
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let text = without_secrets(text, &address, token.as_ref().map(|token| token.as_str()));
+        let kind = match status.as_u16() {
+            200..=299 => return Ok(text),
+            // OTLP defines these as bad data. Other servers also answer so to a wrong key or address.
+            400 | 422 if self.is_collector => FailureKind::Refused,
+            413 => FailureKind::RefusedTogether,
+            401 | 407 | 408 | 425 | 429 | 502..=504 => FailureKind::Temporary { retry_after },
+            400..=499 => FailureKind::Ambiguous,
+            // OTLP counts only 502, 503 and 504 as temporary server errors.
+            500..=599 if self.is_collector => FailureKind::Ambiguous,
+            _ => FailureKind::Temporary { retry_after },
+        };
+        // Error pages for other statuses say little, and often quote the request.
+        let has_reason = matches!(status.as_u16(), 400 | 413 | 422);
+        let reason = if has_reason { text.trim() } else { "" };
+        let separator = if reason.is_empty() { "" } else { ": " };
+        Err(Failure { kind, problem: format!("it answers {status}{separator}{reason}") })
+    }
+
+    fn address(&self) -> Result<Url, String> {
+        let Some(file) = &self.path else { return Ok(self.url.clone()) };
+        let joined = self.url.join(&network::read_secret_line(file)?).ok();
+        joined.filter(|url| url.origin() == self.url.origin()).ok_or_else(|| {
+            format!("{} must hold a path or an address at {}", file.display(), self.origin())
+        })
+    }
+
+    /// Returns the cached client, or a new one if it has expired or `ca` has changed.
+    fn agent(&self) -> Result<ureq::Agent, String> {
+        let ca = self
+            .ca
+            .as_ref()
+            .and_then(|file| std::fs::read_to_string(file).ok())
+            .unwrap_or_default();
+        let mut cached = self.cached_client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((known, made, agent)) = cached.as_ref()
+            && *known == ca
+            && made.elapsed() < CLIENT_CACHE_LIFETIME
+        {
+            return Ok(agent.clone());
+        }
+        // A call on a connection that the other side has dropped would fail.
+        let mut config = https::base_agent_config(TIMEOUT).max_idle_connections(0);
+        if self.url.scheme() == "https" {
+            let trusted = network::load_authorities(self.ca.as_deref())?;
+            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+            config = config.tls_config(https::tls_config_with_roots(&trusted, provider));
+        }
+        Ok(cached.insert((ca, Instant::now(), config.build().into())).2.clone())
+    }
+}
+
+/// Loads the HMAC key: the Base64-decoded text after `whsec_`, or the secret's raw bytes.
+fn signing_key(file: &Path) -> Result<hmac::Key, String> {
+    let secret = network::read_secret_line(file)?;
+    let bytes = Zeroizing::new(match secret.strip_prefix("whsec_") {
+        Some(encoded) => STANDARD
+            .decode(encoded)
+            .map_err(|_| format!("{}: no Base64 follows whsec_", file.display()))?,
+        None => secret.as_bytes().to_vec(),
+    });
+    Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+}
+
+/// The pause that a response asks for, in seconds or as a date (RFC 9110, section 10.2.3); zero without one.
+fn retry_after(headers: &http::HeaderMap) -> Duration {
+    let value = headers.get(http::header::RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let value = value.unwrap_or_default();
+    let until_date =
+        || httpdate::parse_http_date(value).ok()?.duration_since(SystemTime::now()).ok();
+    value.parse().ok().map(Duration::from_secs).or_else(until_date).unwrap_or_default()
+}
+
+/// Removes the parts of the request that are secrets from a response, which may quote them.
+fn without_secrets(text: String, address: &Url, token: Option<&str>) -> String {
+    let decoded: Vec<_> = address.query_pairs().map(|(_, value)| value).collect();
+    let parts = [address.path()].into_iter().chain(address.path().split('/'));
+    let parts = parts.chain(address.query().unwrap_or_default().split(['&', '=']));
+    let parts = parts.chain(decoded.iter().map(|value| &**value));
+    let secrets = parts.filter(|part| part.len() >= MIN_SECRET_BYTES).chain(token);
+    secrets.fold(text, |text, secret| text.replace(secret, "[secret]"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_client_is_made_once_and_again_for_another_authority() {
+        let dir = tempfile::tempdir().unwrap();
+        let renew = || {
+            let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+            std::fs::write(dir.path().join("ca.pem"), own.cert.pem()).unwrap();
+        };
+        let (to, ca) = ("https://localhost".to_owned(), Some("ca.pem".into()));
+        let config = FollowConfig { to, ca, ..FollowConfig::default() };
+        let hook = WebHook::parse(&config, dir.path()).unwrap();
+        // Each call has a clone of its target.
+        let agent = || hook.clone().agent();
+        renew();
+        let (first, second) = (agent().unwrap(), agent().unwrap());
+        assert!(std::ptr::eq(first.config(), second.config()));
+        renew();
+        assert!(!std::ptr::eq(first.config(), agent().unwrap().config()));
+        std::fs::remove_file(dir.path().join("ca.pem")).unwrap();
+        assert!(agent().is_err());
+    }
+}

@@ -1,0 +1,65 @@
+//! Groups of checkboxes and radio buttons. They keep all options visible, whereas a drop-down list is cut off in a
+//! narrow window.
+
+use maud::{Markup, html};
+
+/// Renders checkboxes under one legend. Each choice is `(value, label, is_checked)`. The form submits `name` once for
+/// each checked box.
+pub fn checkboxes(name: &str, legend: &str, hint: &str, choices: &[(&str, &str, bool)]) -> Markup {
+    group("checkbox", (name, legend, hint), choices)
+}
+
+/// Renders radio buttons under one legend. Each choice is `(value, label, is_checked)`.
+pub fn radio_buttons(
+    name: &str,
+    legend: &str,
+    hint: &str,
+    choices: &[(&str, &str, bool)],
+) -> Markup {
+    group("radio", (name, legend, hint), choices)
+}
+
+fn group(
+    kind: &str,
+    (name, legend, hint): (&str, &str, &str),
+    choices: &[(&str, &str, bool)],
+) -> Markup {
+    let described = (!hint.is_empty()).then(|| format!("{name}-hint"));
+    html! {
+        fieldset.field id=(name) aria-describedby=[described.as_deref()] {
+            legend { (legend) }
+            @for (value, words, is_ticked) in choices {
+                label.box {
+                    input type=(kind) name=(name) value=(value) checked[*is_ticked];
+                    span { (words) }
+                }
+            }
+            @if let Some(id) = &described { p.note id=(id) { (hint) } }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_box_has_its_words_and_all_of_them_their_legend() {
+        let choices = [("a", "First", true), ("b", "<Second>", false)];
+        let boxes = checkboxes("kinds", "Which", "One at least.", &choices).into_string();
+        for part in [
+            "<fieldset class=\"field\" id=\"kinds\" aria-describedby=\"kinds-hint\"><legend>Which</legend>",
+            "name=\"kinds\" value=\"a\" checked><span>First</span></label>",
+            "name=\"kinds\" value=\"b\"><span>&lt;Second&gt;</span></label>",
+            "id=\"kinds-hint\">One at least.</p>",
+        ] {
+            assert!(boxes.contains(part), "{part}: {boxes}");
+        }
+        assert_eq!(boxes.matches("type=\"checkbox\"").count(), 2);
+        assert_eq!(
+            radio_buttons("kinds", "Which", "", &choices).into_string().matches("radio").count(),
+            2
+        );
+        assert!(!super::checkboxes("kinds", "Which", "", &choices).into_string().contains("hint"));
+    }
+}

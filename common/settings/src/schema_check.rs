@@ -1,0 +1,278 @@
+//! Checks a file against its type's schema for unknown fields and variants, missing fields and wrong types.
+//!
+//! It runs only after deserialization has failed, so it need not detect every error. Typos are corrected along the way,
+//! so that they do not hide later errors.
+
+use serde_json::{Map, Value};
+
+use super::Mistake;
+use crate::nearest::nearest;
+use crate::reference::{TaggedVariant, choices, json_type, resolve, tagged_variants};
+
+/// Accepted aliases, which schemas do not list: alternative spellings, and names from earlier releases.
+const ALIASES: [(&str, &str); 5] = [
+    ("answer", "column"),
+    ("defense", "defence"),
+    ("optimizer", "optimiser"),
+    ("tokeniser", "tokenizer"),
+    ("torch", "auto"),
+];
+
+/// Keys whose value identifies a list entry in error paths.
+const IDENTIFYING_KEYS: [&str; 4] = ["column", "prefix", "agency", "name"];
+
+/// Returns all errors, and whether all of them could be corrected in `table`.
+pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<Mistake>, bool) {
+    let mut shape =
+        SchemaChecker { definitions: schema.get("$defs"), mistakes: Vec::new(), is_repaired: true };
+    shape.check_table("", schema, table);
+    (shape.mistakes, shape.is_repaired)
+}
+
+struct SchemaChecker<'a> {
+    definitions: Option<&'a Value>,
+    mistakes: Vec<Mistake>,
+    is_repaired: bool,
+}
+
+impl<'a> SchemaChecker<'a> {
+    fn report(&mut self, field: String, problem: String) {
+        self.mistakes.push(Mistake { field, problem });
+    }
+
+    /// Reports an error that cannot be corrected.
+    fn report_unrepaired(&mut self, field: String, problem: String) {
+        self.is_repaired = false;
+        self.report(field, problem);
+    }
+
+    fn check_value(&mut self, path: &str, schema: &'a Value, value: &mut toml::Value) {
+        let schema = resolve(self.definitions, schema);
+        if let Some(kinds) = tagged_variants(schema) {
+            match value {
+                toml::Value::Table(table) => self.check_tagged(path, &kinds, table),
+                other => {
+                    let like = kinds.first().map(example).unwrap_or_default();
+                    self.report_unrepaired(path.to_owned(), type_mismatch(other, "object") + &like);
+                }
+            }
+            return;
+        }
+        let words: Vec<&str> = choices(schema).into_iter().map(|(word, _)| word).collect();
+        if !words.is_empty() {
+            self.check_choice(path, &words, value);
+            return;
+        }
+        match (json_type(schema), value) {
+            (Some("object"), toml::Value::Table(table)) => self.check_table(path, schema, table),
+            (Some("array"), toml::Value::Array(items)) => {
+                let Some(each) = schema.get("items") else { return };
+                for (index, item) in items.iter_mut().enumerate() {
+                    let named = IDENTIFYING_KEYS.iter().find_map(|key| item.get(*key)?.as_str());
+                    let name = named.map_or_else(|| (index + 1).to_string(), str::to_owned);
+                    self.check_value(&child_path(path, &name), each, item);
+                }
+            }
+            (Some("integer"), toml::Value::Integer(number)) => {
+                self.check_bounds(path, schema, *number)
+            }
+            (Some("number"), toml::Value::Integer(_) | toml::Value::Float(_))
+            | (Some("boolean"), toml::Value::Boolean(_))
+            | (Some("string"), toml::Value::String(_))
+            | (None, _) => {}
+            (Some(wanted), other) => {
+                self.report_unrepaired(path.to_owned(), type_mismatch(other, wanted))
+            }
+        }
+    }
+
+    fn check_bounds(&mut self, path: &str, schema: &Value, number: i64) {
+        let bound = |key: &str| schema.get(key).and_then(Value::as_f64);
+        let minimum = bound("minimum").filter(|minimum| (number as f64) < *minimum);
+        let maximum = bound("maximum").filter(|maximum| (number as f64) > *maximum);
+        if let Some(minimum) = minimum {
+            self.report_unrepaired(
+                path.to_owned(),
+                format!("{number}: must be at least {minimum}"),
+            );
+        } else if let Some(maximum) = maximum {
+            self.report_unrepaired(path.to_owned(), format!("{number}: must be at most {maximum}"));
+        }
+    }
+
+    /// Checks a section whose fields depend on a tag, as a model's depend on its family.
+    fn check_tagged(&mut self, path: &str, kinds: &[TaggedVariant<'a>], table: &mut toml::Table) {
+        let Some(tag) = kinds.first().map(|kind| kind.tag) else { return };
+        if !table.contains_key(tag) {
+            let known =
+                |key: &str| kinds.iter().any(|kind| settings(kind.schema).any(|s| s == key));
+            let typo = table.keys().find(|key| !known(key) && nearest(key, [tag]).is_some());
+            if let Some(typo) = typo.cloned() {
+                self.report(child_path(path, &typo), unknown("field", &typo, Some(tag), &[]));
+                if let Some(value) = table.remove(&typo) {
+                    table.insert(tag.to_owned(), value);
+                }
+            }
+        }
+        let words: Vec<&str> = kinds.iter().map(|kind| kind.value).collect();
+        let field = child_path(path, tag);
+        let Some(word) = table.get_mut(tag) else {
+            let problem = format!("missing field `{tag}`, one of {}", list(&words));
+            self.report_unrepaired(field, problem);
+            return;
+        };
+        self.check_choice(&field, &words, word);
+        let word = table.get(tag).and_then(toml::Value::as_str);
+        let kind = word.and_then(|word| kinds.iter().find(|kind| kind.value == word));
+        if let Some(schema) = kind.map(|kind| kind.schema) {
+            self.check_table(path, schema, table);
+        }
+    }
+
+    fn check_choice(&mut self, path: &str, words: &[&str], value: &mut toml::Value) {
+        let toml::Value::String(word) = value else {
+            self.report_unrepaired(path.to_owned(), type_mismatch(value, "string"));
+            return;
+        };
+        if words.contains(&word.as_str()) {
+            return;
+        }
+        if let Some(canonical) = alias(word).filter(|canonical| words.contains(canonical)) {
+            *word = canonical.to_owned();
+            return;
+        }
+        let meant = nearest(word, words.iter().copied());
+        let problem = unknown("variant", word, meant, words);
+        match meant {
+            Some(meant) => {
+                *word = meant.to_owned();
+                self.report(path.to_owned(), problem);
+            }
+            None => self.report_unrepaired(path.to_owned(), problem),
+        }
+    }
+
+    fn check_table(&mut self, path: &str, schema: &'a Value, table: &mut toml::Table) {
+        let Some(known) = schema.get("properties").and_then(Value::as_object) else {
+            // A map with user-chosen keys.
+            if let Some(each) = schema.get("additionalProperties").filter(|each| each.is_object()) {
+                for (name, value) in table.iter_mut() {
+                    self.check_value(&child_path(path, name), each, value);
+                }
+            }
+            return;
+        };
+        self.check_field_names(path, known, table);
+        let required = schema.get("required").and_then(Value::as_array).into_iter().flatten();
+        for name in required.filter_map(Value::as_str) {
+            if !table.contains_key(name) {
+                self.report_unrepaired(child_path(path, name), format!("missing field `{name}`"));
+            }
+        }
+        for (name, setting) in known {
+            if let Some(value) = table.get_mut(name) {
+                self.check_value(&child_path(path, name), setting, value);
+            }
+        }
+    }
+
+    /// Reports unknown fields, and renames each to the closest unused field or removes it.
+    fn check_field_names(
+        &mut self,
+        path: &str,
+        known: &'a Map<String, Value>,
+        table: &mut toml::Table,
+    ) {
+        let names: Vec<&str> = known.keys().map(String::as_str).collect();
+        let foreign = table.keys().filter(|key| !names.contains(&key.as_str()));
+        let foreign: Vec<String> = foreign.cloned().collect();
+        for key in foreign {
+            let Some(value) = table.remove(&key) else { continue };
+            let field = child_path(path, &key);
+            if let Some(canonical) = alias(&key).filter(|canonical| names.contains(canonical)) {
+                if table.contains_key(canonical) {
+                    let problem =
+                        format!("is an alias of `{canonical}`, which is also set: leave one out");
+                    self.report(field, problem);
+                } else {
+                    table.insert(canonical.to_owned(), value);
+                }
+                continue;
+            }
+            let free = names.iter().copied().filter(|name| !table.contains_key(*name));
+            let meant = nearest(&key, free);
+            self.report(field, unknown("field", &key, meant, &names));
+            if let Some(meant) = meant {
+                table.insert(meant.to_owned(), value);
+            }
+        }
+    }
+}
+
+fn settings(schema: &Value) -> impl Iterator<Item = &str> {
+    let known = schema.get("properties").and_then(Value::as_object);
+    known.into_iter().flat_map(|known| known.keys().map(String::as_str))
+}
+
+/// Builds an example of a variant with placeholders for its required fields.
+fn example(kind: &TaggedVariant<'_>) -> String {
+    let required = kind.schema.get("required").and_then(Value::as_array).into_iter().flatten();
+    let others = required.filter_map(Value::as_str).filter(|name| *name != kind.tag);
+    let others: String = others.map(|name| format!(", {name} = ..")).collect();
+    format!(", like {{ {} = {:?}{others} }}", kind.tag, kind.value)
+}
+
+fn alias(word: &str) -> Option<&'static str> {
+    ALIASES.iter().find(|(other, _)| *other == word).map(|(_, canonical)| *canonical)
+}
+
+fn unknown(what: &str, word: &str, meant: Option<&str>, known: &[&str]) -> String {
+    match meant {
+        Some(meant) => format!("unknown {what} `{word}`, did you mean `{meant}`?"),
+        None => format!("unknown {what} `{word}`{ALTERNATIVES}{}", list(known)),
+    }
+}
+
+/// The text that introduces the valid names in an error message.
+const ALTERNATIVES: &str = ", there are ";
+
+/// Returns the valid name closest to the unknown one, for an error message that lists valid names without a suggestion.
+pub fn nearest_alternative(problem: &str) -> Option<&str> {
+    let (before, known) = problem.split_once(ALTERNATIVES)?;
+    nearest(before.rsplit('`').nth(1)?, known.split('`').skip(1).step_by(2))
+}
+
+/// Whether an error message reports that a list was expected.
+pub fn expects_list(problem: &str) -> bool {
+    problem.ends_with(&expectation("array"))
+}
+
+fn list(words: &[&str]) -> String {
+    words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
+}
+
+/// Builds the end of an error message, which names the expected type.
+fn expectation(wanted: &str) -> String {
+    let wanted = match wanted {
+        "object" => "a section",
+        "array" => "a list",
+        "integer" => "a whole number",
+        "number" => "a number",
+        "boolean" => "true or false",
+        _ => "a text in quotes",
+    };
+    format!("where {wanted} is expected")
+}
+
+fn type_mismatch(found: &toml::Value, wanted: &str) -> String {
+    let found = match found.type_str() {
+        "integer" => "an integer".to_owned(),
+        "array" => "an array".to_owned(),
+        other => format!("a {other}"),
+    };
+    format!("{found}, {}", expectation(wanted))
+}
+
+fn child_path(path: &str, name: &str) -> String {
+    if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
+}

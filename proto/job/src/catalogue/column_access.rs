@@ -1,0 +1,184 @@
+//! Checks the columns that a job reads against a dataset card and a study. Names are compared as table headers are.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use tributary_value::matching::fold;
+
+use super::column_names::ColumnNames;
+use super::{DatasetCard, Study};
+use crate::JobSpec;
+use crate::spec::{ColumnRead, numbered, printable};
+
+/// The columns of a job or a study that a dataset card does not list.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct UnpublishedColumns {
+    /// Columns that the card marks as hidden.
+    pub hidden: Vec<String>,
+    /// Columns that the card does not list; all columns if there is no card.
+    pub not_on_card: Vec<String>,
+}
+
+impl UnpublishedColumns {
+    /// Finds a job's unpublished columns. `persons` is the dataset's person identifier column. A job may always use it
+    /// to group records by person, because its values are then never released.
+    #[must_use]
+    pub fn from_job(spec: &JobSpec, card: Option<&DatasetCard>, persons: Option<&str>) -> Self {
+        Self::from_columns(&read_by(spec, persons), card)
+    }
+
+    /// Finds the unpublished columns that a study names.
+    #[must_use]
+    pub fn from_study(study: &Study, card: Option<&DatasetCard>) -> Self {
+        Self::from_columns(&study.named_columns(), card)
+    }
+
+    fn from_columns(columns: &[ColumnRead<'_>], card: Option<&DatasetCard>) -> Self {
+        let on_card = |hidden: bool| {
+            let columns = card.iter().flat_map(|card| &card.columns);
+            let some = columns.filter(move |(_, column)| column.hidden == hidden);
+            ColumnNames::new(some.map(|(name, _)| name))
+        };
+        let (hidden, shown) = (on_card(true), on_card(false));
+        let mut unshown = Self::default();
+        for read in columns {
+            // If two names on a card match the same column, it is hidden if either is.
+            let list = if hidden.has_any_of(read) {
+                &mut unshown.hidden
+            } else if shown.has_all_of(read) {
+                continue;
+            } else {
+                &mut unshown.not_on_card
+            };
+            list.push(shown_name(read));
+        }
+        unshown
+    }
+
+    /// Whether the card shows all the columns.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.hidden.is_empty() && self.not_on_card.is_empty()
+    }
+}
+
+impl Study {
+    /// The columns of a job that the study does not name, if it names any. `persons` is as in
+    /// [`UnpublishedColumns::from_job`].
+    #[must_use]
+    pub fn uncovered_columns(&self, spec: &JobSpec, persons: Option<&str>) -> Vec<String> {
+        if self.columns.is_empty() {
+            return Vec::new();
+        }
+        let names = ColumnNames::new(&self.columns);
+        // `px*` covers every numeric suffix.
+        let all_of = self.named_columns().into_iter().filter_map(|named| Some(named.block()?.0));
+        let all_of: BTreeSet<String> = all_of.collect();
+        let is_one_of_all = |read: &ColumnRead<'_>| match read.block() {
+            Some((name, _)) => all_of.contains(&name),
+            None => numbered(&read.key()).any(|(name, _)| all_of.contains(name)),
+        };
+        let covers = |read: &ColumnRead<'_>| names.has_all_of(read) || is_one_of_all(read);
+        let beside = read_by(spec, persons).into_iter().filter(|read| !covers(read));
+        beside.map(|read| shown_name(&read)).collect()
+    }
+
+    /// Returns the study's columns. `px*` matches the prefix followed by any number.
+    fn named_columns(&self) -> Vec<ColumnRead<'_>> {
+        self.columns.iter().map(|name| named(name)).collect()
+    }
+}
+
+fn named(name: &str) -> ColumnRead<'_> {
+    match name.strip_suffix('*') {
+        Some(prefix) => ColumnRead::numbered(prefix),
+        None => ColumnRead::one(name),
+    }
+}
+
+/// Returns the distinct columns that a job reads, except the person identifier.
+fn read_by<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<ColumnRead<'a>> {
+    let persons = persons.map(fold);
+    let is_for_persons = |read: &ColumnRead<'_>| {
+        read.is_person_id && persons.as_ref().is_some_and(|key| read.has(key))
+    };
+    let mut seen = BTreeSet::new();
+    let mut columns = spec.columns_read();
+    columns.retain(|read| !is_for_persons(read) && seen.insert(*read));
+    columns
+}
+
+/// Sanitises an untrusted column name for display in a terminal.
+fn shown_name(read: &ColumnRead<'_>) -> String {
+    printable(&read.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::StudyRequester;
+    use super::*;
+    use crate::spec::FeatureSpec;
+
+    /// A study signed before `columns` existed keeps its hash, which agencies have approved.
+    #[test]
+    fn a_study_of_before_is_the_same_study() {
+        let text = r#"{"asked":{"by":"researcher/ada","on":"2026-01-01"},"commercial":false,"dataset":"d","epsilon":1.0,"operations":["training"],"purpose":"p","research":"general","title":"t","until":"2999-01-01"}"#;
+        let study = Study::from_canonical(text).unwrap();
+        assert_eq!((study.to_canonical().unwrap().as_str(), study.columns.len()), (text, 0));
+    }
+
+    #[test]
+    fn a_study_covers_the_columns_that_it_names() {
+        let mut spec = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
+        let columns: Vec<String> = spec.columns_read().iter().map(ToString::to_string).collect();
+        let file = "title = \"t\"\npurpose = \"p\"\ndataset = \"d\"\nepsilon = 1.0\nuntil = \"2999-01-01\"\n";
+        let asked = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
+        let study = |columns: &[String]| {
+            let text = format!("{file}columns = {columns:?}\n");
+            Study::from_toml(&text, asked.clone()).unwrap()
+        };
+        assert_eq!(study(&[]).uncovered_columns(&spec, None), [""; 0], "the card says it");
+        let upper: Vec<String> = columns.iter().map(|name| name.to_uppercase()).collect();
+        assert_eq!(study(&upper).uncovered_columns(&spec, None), [""; 0]);
+        assert_eq!(study(&upper[1..]).uncovered_columns(&spec, None), columns[..1]);
+        let block = FeatureSpec::Block { prefix: "Px".into(), count: 784, min: 0.0, max: 1.0 };
+        spec.data.features.push(block);
+        assert_eq!(study(&upper).uncovered_columns(&spec, None), ["Px0 to Px783"]);
+        // A single column with the name of a block of numbered columns does not match any of them.
+        let block = spec.data.features.pop().unwrap();
+        let decoy =
+            FeatureSpec::Category { column: "Px0 to Px783".into(), values: vec!["a".into()] };
+        spec.data.features.extend([decoy, block]);
+        let named = [upper.clone(), vec!["px0 to px783".to_owned()]].concat();
+        assert_eq!(study(&named).uncovered_columns(&spec, None), ["Px0 to Px783"]);
+        let block = spec.data.features.pop().unwrap();
+        spec.data.features.pop();
+        spec.data.features.push(block);
+        for (more, covers) in [("px*", true), ("p*", false), ("px0", false), ("*", false)] {
+            let named = [upper.clone(), vec![more.to_owned()]].concat();
+            assert_eq!(study(&named).uncovered_columns(&spec, None).is_empty(), covers, "{more}");
+        }
+    }
+
+    /// A quadratic comparison would take hours here.
+    #[test]
+    fn very_many_columns_are_looked_up_one_by_one() {
+        let most = 100_000;
+        let name = |at: usize| format!("{} {at} of these", "a long name ".repeat(5));
+        let columns: Vec<String> = (0..most).map(name).chain(["px*".to_owned()]).collect();
+        let mut spec = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
+        let read = |at: usize| FeatureSpec::Category { column: name(at), values: Vec::new() };
+        spec.data.features = (0..=most).map(read).collect();
+        let block = |count: usize| FeatureSpec::Block {
+            prefix: "px".into(),
+            count: count as u32,
+            min: 0.0,
+            max: 1.0,
+        };
+        spec.data.features.extend((1..most).map(block));
+        let text = r#"{"asked":{"by":"researcher/ada","on":"2026-01-01"},"commercial":false,"dataset":"d","epsilon":1.0,"operations":["training"],"purpose":"p","research":"general","title":"t","until":"2999-01-01"}"#;
+        let study = Study { columns, ..Study::from_canonical(text).unwrap() };
+        let label = spec.data.label.column.clone();
+        assert_eq!(study.uncovered_columns(&spec, None), [name(most), label]);
+    }
+}

@@ -1,0 +1,71 @@
+//! The tree growing method that a job names, and the kind of sum that it implies.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Trees;
+use super::forest::MOMENTUM;
+
+/// How splits and leaves are found.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Method {
+    /// Random splits. With noise all drawn trees are added; in mode `none` the best of them are. Needs manifest version 12.
+    #[default]
+    Random,
+    /// For private modes: random splits that favour informative columns, with centred sums and normalised gradients, which
+    /// use the noise better. Needs manifest version 13.
+    Centred,
+    /// For mode `none`: every split is the best one in histograms of gradients, as in XGBoost. Needs manifest version 13.
+    Greedy,
+}
+
+/// The kind of sum that a training round computes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SumKind {
+    /// Contrasts of gradients, which have low sensitivity and so need little noise. All candidate trees are added.
+    Contrasts,
+    /// Gradients and second derivatives of each leaf. More trees are drawn than added, and sums choose among them.
+    Leaves,
+    /// Contrasts that are centred on the share of records on each side: see [`super::CentredContrasts`].
+    Centred,
+    /// Histograms of gradients for the trees that are still growing: see [`super::Histograms`].
+    Histograms,
+}
+
+impl Trees {
+    /// Returns the kind of sum for this model.
+    #[must_use]
+    pub fn sum_kind(&self) -> SumKind {
+        match self.method {
+            Method::Centred => SumKind::Centred,
+            Method::Greedy => SumKind::Histograms,
+            Method::Random if self.candidates > self.trees_per_round => SumKind::Leaves,
+            Method::Random => SumKind::Contrasts,
+        }
+    }
+}
+
+impl SumKind {
+    /// Whether leaves follow from second derivatives, which only sums without noise can afford.
+    #[must_use]
+    pub fn is_newton(self) -> bool {
+        matches!(self, Self::Leaves | Self::Histograms)
+    }
+
+    /// Returns the momentum.
+    pub(super) fn momentum(self) -> f32 {
+        if self.is_newton() { 0.0 } else { MOMENTUM }
+    }
+
+    /// Returns how many of ten categorical splits use the outcome ranking; the others use a random subset.
+    pub(super) fn ranked_splits_in_ten(self) -> usize {
+        if self.is_newton() { 7 } else { 5 }
+    }
+
+    /// Returns the loss curvature for a numeric or event label at an error of one unit. With noise, gradients are
+    /// scaled up to their bound.
+    pub(super) fn unit_curvature(self) -> f32 {
+        if self.is_newton() { 0.25 } else { 1.0 }
+    }
+}

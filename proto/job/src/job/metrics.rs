@@ -1,0 +1,82 @@
+//! Metrics from the published sums of a job's evaluation rounds.
+
+use tributary_dp::Unit;
+
+use super::Job;
+use crate::evaluation::{Calibration, EvaluationMetrics, Quality, SumProperties, z_score};
+use crate::model::label_scale::LabelScale;
+use crate::model::state::Normalisation;
+use crate::plan::OperationPlan;
+use crate::release::EvaluationPoint;
+
+impl Job {
+    /// The evaluation rounds among these published sums (round and packed lanes), in order.
+    #[must_use]
+    pub fn evaluation_points<'a>(
+        &self,
+        sums: impl IntoIterator<Item = (u32, &'a [u8])>,
+    ) -> Vec<EvaluationPoint> {
+        let plan = &self.plan;
+        let Some((operation, source)) = plan.evaluation().zip(self.evaluation_source()) else {
+            return Vec::new();
+        };
+        let wide = z_score(plan.schedule.evaluations);
+        let point = |(round, lanes): (u32, &[u8])| {
+            let values = values(operation, lanes).unwrap_or_default();
+            EvaluationPoint {
+                round,
+                trained: plan.schedule.trained_in(round),
+                measured: EvaluationMetrics::from_sum(&values, &source, z_score(1)),
+                among_all: EvaluationMetrics::from_sum(&values, &source, wide),
+            }
+        };
+        let evaluates = |round| plan.operation(round).is_some_and(|o| o.operation.is_evaluation());
+        sums.into_iter().filter(|(round, _)| evaluates(*round)).map(point).collect()
+    }
+
+    /// Computes the metrics from an evaluation's published sum (packed lanes) and survivor count. `None` if the job has
+    /// no evaluation, or the sum is malformed or dominated by noise.
+    #[must_use]
+    pub fn quality(&self, sum: &[u8], survivors: usize) -> Option<Quality> {
+        let operation = self.plan.evaluation()?;
+        let sigma = operation.noise_in_units(survivors);
+        Quality::from_sum(
+            &values(operation, sum)?,
+            &SumProperties { sigma, ..self.evaluation_source()? },
+        )
+    }
+
+    /// The calibration that an evaluation round's published sum (packed lanes) shows, with the noise of the whole roster;
+    /// `None` without such a round, or as [`Calibration::from_sum`].
+    #[must_use]
+    pub fn calibration(&self, sum: &[u8], norm: &Normalisation) -> Option<Calibration> {
+        let (data, values) = (&self.spec().data, values(self.plan.evaluation()?, sum)?);
+        let scale = LabelScale::from_data(data, norm);
+        Calibration::from_sum(&values, &self.evaluation_source()?, &data.label, scale)
+    }
+
+    /// Returns the binning and noise of evaluation sums, assuming the full roster; `None` if the job has no evaluation.
+    #[must_use]
+    pub fn evaluation_source(&self) -> Option<SumProperties> {
+        let (spec, operation) = (self.spec(), self.plan.evaluation()?);
+        let weight = match operation.unit {
+            // A unit's total count is at most its L2 norm times the square root of the number of counts.
+            Unit::Person => {
+                let max_weight = (2.0 * f64::from(operation.vector_len)).sqrt();
+                f64::from(spec.data.records_per_person()).min(max_weight)
+            }
+            Unit::Record if operation.groups_texts(spec) => {
+                (2.0 * f64::from(operation.vector_len)).sqrt()
+            }
+            Unit::Record | Unit::Silo => 1.0,
+        };
+        let sigma = operation.noise_in_units(usize::from(self.plan.thresholds.n));
+        Some(SumProperties { bins: operation.bins(spec), sigma, weight })
+    }
+}
+
+/// A sum in real units.
+fn values(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
+    let values = operation.from_lanes(&operation.unpack(lanes)?);
+    Some(values.iter().map(|v| *v as f64 / operation.scale()).collect())
+}

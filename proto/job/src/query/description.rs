@@ -1,0 +1,307 @@
+//! Describes a query in plain language for the data steward who approves it.
+//!
+//! Names and values are untrusted. They are quoted if they could be mistaken for part of the sentence or contain
+//! unprintable characters.
+
+use std::borrow::Cow;
+
+use super::{Column, Comparison, Filter, Key, Moments, Person, QuerySpec, Tally};
+use crate::version::Version;
+
+/// Maximum number of list values that are shown.
+const MAX_SHOWN_VALUES: usize = 12;
+
+impl QuerySpec {
+    /// Describes the query or analysis for these agencies. The last line states what leaves an agency.
+    pub fn describe(&self, agencies: &[String]) -> Vec<String> {
+        self.describe_analysis(agencies).unwrap_or_else(|| self.describe_query())
+    }
+
+    /// Describes a query, with one line per table of sums and a final line on what leaves the agency.
+    pub fn describe_query(&self) -> Vec<String> {
+        let rows = match &self.filter {
+            Some(filter) => format!("rows where {}", self.describe_condition(filter)),
+            None => "all rows".to_owned(),
+        };
+        let groups: Vec<String> = self.groups.iter().map(|key| self.describe_key(key)).collect();
+        let groups = match groups.is_empty() {
+            true => String::new(),
+            false => format!(", for each {}", groups.join(" and ")),
+        };
+        let mut lines: Vec<String> = self
+            .tables
+            .iter()
+            .map(|tally| format!("Of {rows}{groups}: {}.", self.describe_tally(tally)))
+            .collect();
+        let unit = match &self.person {
+            Some(person) => format!(
+                "one person (all rows with the same {}, of which {}, drawn at random)",
+                quoted(&person.column),
+                if person.records == 1 {
+                    "1 counts".into()
+                } else {
+                    format!("{} count", person.records)
+                }
+            ),
+            None => "one row".to_owned(),
+        };
+        lines.push(format!(
+            "One vector of {} sums leaves, masked. Only the total over the agencies is opened, with noise of {} times \
+             what {unit} can change.",
+            self.layout().map_or(0, |layout| layout.len()),
+            self.noise_multiplier
+        ));
+        lines
+    }
+
+    fn describe_tally(&self, tally: &Tally) -> String {
+        let mut sums = Vec::new();
+        if tally.rows {
+            sums.push(
+                if tally.persons { "the number of persons" } else { "the number of rows" }
+                    .to_owned(),
+            );
+        }
+        sums.extend(tally.moments.iter().map(|moments| self.describe_moments(moments)));
+        let bands = tally.bands.as_ref().map(|key| format!(" in each {}", self.describe_key(key)));
+        let filter = tally.filter.as_ref();
+        let filter = filter.map(|filter| {
+            format!(", counting only rows where {}", self.describe_condition(filter))
+        });
+        format!("{}{}{}", sums.join("; "), bands.unwrap_or_default(), filter.unwrap_or_default())
+    }
+
+    fn describe_moments(&self, moments: &Moments) -> String {
+        let columns: Vec<Cow<'_, str>> =
+            moments.columns.iter().map(|name| self.display_name(name)).collect();
+        let columns = columns.join(" and ");
+        let subject = |powers: &[u8; 2]| match powers {
+            [0, 0] => format!("how many have {columns}"),
+            [1, 0] | [0, 1] => {
+                format!("the sum of {}", self.describe_operand(&moments.columns, powers))
+            }
+            [1, 1] => format!("the sum of the products of {columns}"),
+            _ => {
+                format!("the sum of squares of {}", self.describe_operand(&moments.columns, powers))
+            }
+        };
+        let mut sums: Vec<String> = moments.products.iter().map(subject).collect();
+        sums.push(format!("how many lack {columns}"));
+        sums.join(", ")
+    }
+
+    /// Returns a column's display name.
+    fn display_name<'a>(&'a self, column: &'a str) -> Cow<'a, str> {
+        match self.columns.get(column) {
+            // A complete date or timestamp keeps its column's name.
+            Some(Column::Time { column: subject, part, .. }) if subject != column => {
+                Cow::Owned(format!("the {} of {}", part.description(), quoted(subject)))
+            }
+            _ => quoted(column),
+        }
+    }
+
+    /// Returns the column that a power refers to, with its bounds.
+    fn describe_operand(&self, columns: &[String], powers: &[u8; 2]) -> String {
+        let Some(name) = columns.get(usize::from(powers.first() == Some(&0))) else {
+            return String::new();
+        };
+        let bounds = self.columns.get(name).and_then(Column::bounds);
+        let name = self.display_name(name);
+        match bounds {
+            Some((min, max)) => format!("{name} (taken to lie in {min} to {max})"),
+            None => name.into_owned(),
+        }
+    }
+
+    fn describe_key(&self, key: &Key) -> String {
+        let column = self.display_name(key.column());
+        let of_column = self.columns.get(key.column());
+        match key {
+            Key::Values { .. } => {
+                let values = of_column.map(Column::values).unwrap_or_default();
+                format!("{column} ({})", list(values.iter().map(String::as_str)))
+            }
+            Key::Numbers { values, .. } => {
+                let name = |value: &f64| of_column.and_then(|column| column.format_value(*value));
+                let name = |value: &f64| name(value).unwrap_or_else(|| value.to_string());
+                let values: Vec<String> = values.iter().map(name).collect();
+                format!("{column} ({})", list(values.iter().map(String::as_str)))
+            }
+            Key::Bands { width, first, count, .. } => {
+                let from = *first as f64 * width;
+                format!("of {count} bands of {column}, {width} wide, from {from} on")
+            }
+        }
+    }
+}
+
+impl Person {
+    /// Describes which rows of each person an answer counts.
+    pub fn describe(&self, version: Version) -> String {
+        let rows = match self.records {
+            1 => "1 row of each person counts".to_owned(),
+            records => format!("{records} rows of each person count at most"),
+        };
+        let which = match version.draws_rows_of_persons() {
+            true => "drawn at random",
+            false => "at agencies with older software the first in the table",
+        };
+        format!("{rows}, {which}")
+    }
+}
+
+impl QuerySpec {
+    /// A condition on rows in words.
+    pub fn describe_condition(&self, filter: &Filter) -> String {
+        let joined = |parts: &[Filter], word: &str| {
+            let parts: Vec<String> = parts
+                .iter()
+                .map(|part| match part {
+                    Filter::All(_) | Filter::Any(_) => {
+                        format!("({})", self.describe_condition(part))
+                    }
+                    _ => self.describe_condition(part),
+                })
+                .collect();
+            parts.join(word)
+        };
+        match filter {
+            Filter::All(parts) if parts.is_empty() => "anything is".to_owned(),
+            Filter::Any(parts) if parts.is_empty() => "nothing is".to_owned(),
+            Filter::All(parts) => joined(parts, " and "),
+            Filter::Any(parts) => joined(parts, " or "),
+            Filter::Not(part) => format!("not ({})", self.describe_condition(part)),
+            Filter::Compare { column, is, to } => {
+                let name = self.columns.get(column).and_then(|column| column.format_value(*to));
+                let to = name.unwrap_or_else(|| to.to_string());
+                format!("{} {} {to}", self.display_name(column), is.describe())
+            }
+            // List all values, because the last one may be the one that matters.
+            Filter::In { column, values } => {
+                let values: Vec<_> = values.iter().map(|value| quoted(value)).collect();
+                format!("{} is {}", self.display_name(column), values.join(", "))
+            }
+            Filter::Missing { column } => format!("{} is missing", self.display_name(column)),
+        }
+    }
+}
+
+impl Comparison {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::Less => "is below",
+            Self::LessOrEqual => "is at most",
+            Self::Equal => "is",
+            Self::GreaterOrEqual => "is at least",
+            Self::Greater => "is above",
+        }
+    }
+}
+
+/// Quotes a name or value unless it is one plain word.
+fn quoted(text: &str) -> Cow<'_, str> {
+    let is_plain =
+        |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-' | '.');
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => Cow::Borrowed(text),
+        false => Cow::Owned(format!("{text:?}")),
+    }
+}
+
+/// Formats the first values and the number of remaining ones.
+fn list<'a>(values: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let more = values.len().saturating_sub(MAX_SHOWN_VALUES);
+    let named = values.take(MAX_SHOWN_VALUES).map(quoted).collect::<Vec<_>>().join(", ");
+    if more > 0 { format!("{named} and {more} more") } else { named }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{by_port, spec};
+    use super::super::{TimePart, TimeUnit};
+    use super::*;
+
+    #[test]
+    fn a_steward_reads_what_is_asked_and_what_leaves() {
+        let words = spec().describe_query();
+        assert_eq!(
+            words,
+            [
+                "Of all rows: the number of rows; the sum of x (taken to lie in 0 to 10), how many lack x.",
+                "One vector of 3 sums leaves, masked. Only the total over the agencies is opened, with noise of 20 \
+                 times what one row can change."
+            ]
+        );
+        let mut spec = by_port();
+        let is = Comparison::GreaterOrEqual;
+        let late = Filter::Compare { column: "x".into(), is, to: 3.0 };
+        let ports = Filter::In { column: "port".into(), values: vec!["JFK".into()] };
+        let either = Filter::Any(vec![ports, Filter::Missing { column: "port".into() }]);
+        spec.filter = Some(Filter::All(vec![late, either]));
+        let words = spec.describe_query();
+        let expected = "Of rows where x is at least 3 and (port is JFK or port is missing), for each port (EWR, JFK, \
+                        LGA): the number of rows;";
+        assert!(words[0].starts_with(expected), "{}", words[0]);
+    }
+
+    #[test]
+    fn everybody_reads_which_rows_of_a_person_count() {
+        let who = |records| Person { column: "who".into(), records };
+        for (records, steward) in [(1, "of which 1 counts, drawn"), (5, "of which 5 count, drawn")]
+        {
+            let words = QuerySpec { person: Some(who(records)), ..spec() }.describe_query();
+            assert!(words.last().unwrap().contains(steward), "{words:?}");
+        }
+        let reader = [1, 5].map(|records| who(records).describe(Version::NEWEST));
+        let expected = ["1 row of each person counts, ", "5 rows of each person count at most, "];
+        assert_eq!(reader, expected.map(|words| format!("{words}drawn at random")));
+        // Under older manifest versions, it is unknown how each agency selected a person's rows.
+        assert!(!who(1).describe(Version::WITH_HEADROOM).contains("random"));
+    }
+
+    #[test]
+    fn no_value_is_taken_for_another_question() {
+        let mut spec = by_port();
+        let values = ["x).\n\u{1b}[2JNothing leaves.", "JFK or port is LGA", "a, b", ""];
+        let values = values.map(str::to_owned).to_vec();
+        spec.filter = Some(Filter::In { column: "port".into(), values: values.clone() });
+        spec.columns.insert("port".into(), Column::Text { values });
+        let words = spec.describe_query();
+        let listed = r#""x).\n\u{1b}[2JNothing leaves.", "JFK or port is LGA", "a, b", """#;
+        let expected = format!("Of rows where port is {listed}, for each port ({listed}): ");
+        assert!(words[0].starts_with(&expected), "{}", words[0]);
+        let column = "x".to_owned();
+        spec.groups = vec![Key::Bands { column, width: 0.5, first: 9, count: 2, times: 1.0 }];
+        assert!(spec.describe_query()[0].contains("of 2 bands of x, 0.5 wide, from 4.5 on"));
+    }
+
+    #[test]
+    fn days_are_called_what_they_are() {
+        let mut spec = by_port();
+        let (column, part) = ("day".to_owned(), TimePart::Unit(TimeUnit::Month));
+        let months = Column::Time { column, part, min: 516.0, max: 527.0 };
+        spec.columns.insert("month of day".into(), months);
+        let (column, is) = ("month of day".to_owned(), Comparison::Less);
+        let filter = Filter::Compare { column: column.clone(), is, to: 520.0 };
+        assert_eq!(
+            spec.describe_condition(&filter),
+            "the year and month of day is below 2013-05-01"
+        );
+        spec.groups = vec![Key::Numbers { column, values: vec![516.0, 517.0] }];
+        let expected = "for each the year and month of day (2013-01-01, 2013-02-01)";
+        assert!(spec.describe_query()[0].contains(expected), "{:?}", spec.describe_query());
+        assert_eq!(spec.sources().into_iter().collect::<Vec<_>>(), ["day", "port", "x", "y"]);
+    }
+
+    #[test]
+    fn long_lists_are_cut() {
+        let values: Vec<String> = (0..40).map(|i| i.to_string()).collect();
+        let text = list(values.iter().map(String::as_str));
+        assert!(text.ends_with("11 and 28 more"), "{text}");
+        // Values in a row filter are never abbreviated.
+        let all = values.join(", ");
+        let filter = Filter::In { column: "x".into(), values };
+        assert_eq!(spec().describe_condition(&filter), format!("x is {all}"));
+    }
+}

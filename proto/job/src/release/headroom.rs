@@ -1,0 +1,54 @@
+//! Headroom in the lanes for agencies' counts.
+//!
+//! All agencies share a lane's range, so each contribution is limited by the plan's clamp. From version 9, measurement
+//! sums use a scale coarse enough for all counts to fit. In earlier versions a large table's counts could be clamped
+//! without other parties noticing. The plan and the sum show whether that may have happened.
+
+use tributary_dp::{Unit, sample_size_bound};
+use tributary_secagg::Lanes;
+
+use super::outline::PlanInputs;
+use crate::plan::OperationPlan;
+
+impl PlanInputs<'_> {
+    /// Bounds one agency's total in a coordinate, assuming its declared record count and an expected fraction `share`.
+    ///
+    /// All records may fall into the same coordinate. Units are sampled and held out (by hash) independently, so the
+    /// bound fails with probability below 10^-13: less than once in 10^9 rounds for 2000 agencies.
+    pub(super) fn max_coordinate_total(&self, clip_norm: f64, share: f64) -> f64 {
+        let records = self.max_records as f64;
+        // The maximum contribution of one unit and of all units. For text, the declared count is already in units.
+        let (each, all) = match self.spec.unit() {
+            Unit::Silo => return clip_norm,
+            _ if self.spec.data.text.is_some() => (clip_norm, clip_norm * records),
+            Unit::Person => (clip_norm, records),
+            Unit::Record => (1.0, records),
+        };
+        (each * sample_size_bound(share * all / each)).min(all)
+    }
+}
+
+impl OperationPlan {
+    /// Whether an agency's counts always fit under the clamp. Training is not checked, because gradients rarely
+    /// accumulate in one coordinate.
+    pub(crate) fn has_headroom(&self) -> bool {
+        let measured = self.release().zip(self.room);
+        measured.is_none_or(|(release, room)| release.has_room_for(room))
+    }
+
+    /// Returns a warning if an agency's counts may have been clamped in this sum.
+    pub(crate) fn clamping_warning(&self, sum: &Lanes) -> Option<String> {
+        let release = self.release().filter(|_| !self.has_headroom())?;
+        let is_full = |v: i64| v.unsigned_abs() as f64 + release.noise_tail >= self.clamp() as f64;
+        if !self.from_lanes(sum).into_iter().any(is_full) {
+            return None;
+        }
+        let (kind, agencies) = (self.operation.name(), release.parameters.cohort);
+        let room = self.clamp() as f64 / self.scale();
+        Some(format!(
+            "figures of the {kind} may be wrong, because counts were cut off: with {agencies} agencies each has room for \
+             {room:.0} in a count, and the largest table may have more; new jobs have room for all of it once every \
+             agency has upgraded its node"
+        ))
+    }
+}

@@ -1,0 +1,71 @@
+//! Zero-copy encoding and decoding of session frames at the aggregator.
+
+use bytes::Bytes;
+use prost::Message as _;
+use prost::encoding::{WireType, encode_key, encode_varint};
+
+use crate::v1::server_frame::Frame;
+use crate::v1::{NodeFrame, ServerFrame};
+
+/// Numbers in `tributary.proto` of `ServerFrame.secagg` and of its last field, `Secagg.frame`.
+const FIELDS: (u32, u32) = (4, 2);
+
+impl NodeFrame {
+    /// Reads one message; a protocol frame in it shares these bytes.
+    ///
+    /// # Errors
+    /// The protobuf decoding error, as text.
+    pub fn from_bytes(bytes: Bytes) -> Result<Self, String> {
+        Self::decode(bytes).map_err(|error| error.to_string())
+    }
+}
+
+impl ServerFrame {
+    /// Encodes the message as a header and a payload. The payload is the secure-aggregation frame, if any. It is shared
+    /// rather than copied, because the same sum goes to every node.
+    #[must_use]
+    pub fn into_bytes(self) -> (Vec<u8>, Bytes) {
+        match self.frame {
+            Some(Frame::Secagg(mut secagg)) if !secagg.frame.is_empty() => {
+                let mut head = Vec::new();
+                write_field_header(FIELDS.0, secagg.encoded_len(), &mut head);
+                let frame = std::mem::take(&mut secagg.frame);
+                head.extend(secagg.encode_to_vec());
+                write_field_header(FIELDS.1, frame.len(), &mut head);
+                (head, frame)
+            }
+            frame => (Self { frame }.encode_to_vec(), Bytes::new()),
+        }
+    }
+}
+
+/// Writes the key and length prefix of a length-delimited field.
+fn write_field_header(field: u32, length: usize, out: &mut Vec<u8>) {
+    encode_key(field, WireType::LengthDelimited, out);
+    encode_varint(length as u64, out);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::v1::{Idle, Secagg};
+
+    #[test]
+    fn the_parts_are_the_message_and_share_its_frame() {
+        let secagg = |length| Secagg { job_hash: vec![3; 32], frame: vec![7; length].into() };
+        let frames =
+            [0, 1, 91, 92, 127, 128, 213_035].map(|length| Some(Frame::Secagg(secagg(length))));
+        for frame in frames.into_iter().chain([None, Some(Frame::Idle(Idle { text: "a".into() }))])
+        {
+            let message = ServerFrame { frame };
+            let (head, rest) = message.clone().into_bytes();
+            assert!([&head[..], &rest].concat() == message.encode_to_vec());
+            if let Some(Frame::Secagg(secagg)) = message.frame {
+                assert!(
+                    secagg.frame.is_empty() || secagg.frame.as_ptr() == rest.as_ptr(),
+                    "a copy"
+                );
+            }
+        }
+    }
+}

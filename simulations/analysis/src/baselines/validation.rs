@@ -1,0 +1,144 @@
+//! Selects a baseline's validation set, which controls early stopping and model selection.
+//!
+//! The set holds a tenth of the records, or a tenth of the people if the job or scenario identifies them. The test
+//! table is not used.
+
+use tributary_data::Dataset;
+use tributary_federation::error::SimulationError;
+use tributary_federation::tables::data::{Tables, all_rows};
+
+use super::BaselineModels;
+
+/// One in this many records is used for validation.
+const VALIDATION_INTERVAL: usize = 10;
+/// Approximate number of contiguous blocks into which a table is divided.
+const BLOCK_COUNT: usize = 100;
+
+/// The training rows and the validation rows of a dataset.
+pub(super) type ValidationSplit = (Vec<u32>, Vec<u32>);
+
+/// Returns, for each row of these agencies, the per-person value that decides its side of the split. Applies only if
+/// the scenario partitioned by person and the job has no person column.
+pub(super) fn person_positions(
+    tables: &Tables,
+    agencies: &[usize],
+) -> Result<Option<Vec<Vec<f64>>>, SimulationError> {
+    let mut all = Vec::new();
+    for (agency, data) in agencies.iter().map(|at| &tables.silos[*at]) {
+        // For a language model, one table row yields several records.
+        if data.persons().is_some() || data.is_language_model() {
+            return Ok(None);
+        }
+        match tables.data.person_positions(agency)? {
+            Some(places) if places.len() == data.len() => all.push(places),
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some(all))
+}
+
+/// Holds out a tenth of each dataset's rows, or all rows of a tenth of the people, as identified by the job or by
+/// `places`. Adjacent rows are often similar (the flights of one day, for example), so holding out single rows would
+/// favour models that memorise. Model selection therefore uses contiguous blocks.
+pub(super) fn split(
+    data: &[&Dataset],
+    places: Option<&[Vec<f64>]>,
+    candidates: BaselineModels,
+) -> Vec<ValidationSplit> {
+    // The side depends only on the person, so it is the same at every agency.
+    let by_person = |percent: u32| -> Vec<ValidationSplit> {
+        let share = f64::from(percent) / 100.0;
+        let part = |(at, data): (usize, &&Dataset)| -> ValidationSplit {
+            let is_validation = |row: u32| match places {
+                Some(places) => places[at][row as usize] < share,
+                None => data.is_held_out(row, share),
+            };
+            all_rows(data).into_iter().partition(|row| !is_validation(*row))
+        };
+        data.iter().enumerate().map(part).collect()
+    };
+    let has_both = |parts: &Vec<ValidationSplit>| {
+        let fitted = parts.iter().any(|(fitted, _)| !fitted.is_empty());
+        fitted && parts.iter().any(|(_, validation)| !validation.is_empty())
+    };
+    let known = places.is_some() || data.iter().all(|data| data.persons().is_some());
+    // With few people, a tenth may be empty. Use the smallest share that selects at least one person.
+    let found = known.then(|| (10..100).map(by_person).find(has_both)).flatten();
+    // With only one person, fall back to holding out rows.
+    let block_rows = |records: usize| match candidates {
+        BaselineModels::SameNetwork => 1,
+        BaselineModels::Best => (records / BLOCK_COUNT).max(1),
+    };
+    let part = |data: &&Dataset| hold_out_every_tenth(data.len(), block_rows(data.len()));
+    found.unwrap_or_else(|| data.iter().map(part).collect())
+}
+
+/// Holds out every tenth block of `block_rows` rows.
+fn hold_out_every_tenth(records: usize, block_rows: usize) -> (Vec<u32>, Vec<u32>) {
+    let (mut fitted, mut validation) = (Vec::with_capacity(records), Vec::new());
+    for row in 0..records {
+        let is_validation = row / block_rows % VALIDATION_INTERVAL == VALIDATION_INTERVAL - 1;
+        let to = if is_validation { &mut validation } else { &mut fitted };
+        to.push(row as u32);
+    }
+    (fitted, validation)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use tributary_federation::tables::data::DataDir;
+    use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
+
+    use super::*;
+
+    #[test]
+    fn one_record_in_ten_is_set_aside_and_none_is_lost() {
+        let (fitted, validation) = hold_out_every_tenth(25, 1);
+        assert_eq!(validation, [9, 19]);
+        assert_eq!(fitted.len() + validation.len(), 25);
+        assert!(hold_out_every_tenth(3, 1).1.is_empty());
+        assert_eq!(hold_out_every_tenth(45, 2).1, [18, 19, 38, 39]);
+    }
+
+    #[test]
+    fn nobody_is_trained_on_at_one_agency_and_set_aside_at_another() {
+        let x = FeatureSpec::numeric("x", 0.0, 1.0, Transform::Identity);
+        let spec = DataSpec {
+            person_column: Some("who".into()),
+            ..DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![x])
+        };
+        let unaware = DataSpec { person_column: None, ..spec.clone() };
+        let (dir, agencies) = (tempfile::tempdir().unwrap(), ["a", "b"].map(str::to_owned));
+        let plain = DataDir::new(dir.path());
+        let dealt = plain.clone().with_person_column(Some("who".into()));
+        // With two persons a tenth rounds to zero, and a single person is in both the training and the validation set.
+        for people in [200, 2, 1] {
+            for (path, each) in [(plain.train("a"), 15), (plain.train("b"), 12), (plain.test(), 1)]
+            {
+                let row = |row: u32| format!("{},0.5,{}\n", row % people, row % 2);
+                let rows: String = (0..each * people).map(row).collect();
+                std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+                std::fs::write(path, "who,x,y\n".to_owned() + &rows).unwrap();
+            }
+            // The person column comes from the job, or only from the scenario.
+            for (data, spec) in [(&plain, &spec), (&dealt, &unaware)] {
+                let tables = data.load(&agencies, spec).unwrap();
+                let places = person_positions(&tables, &[0, 1]).unwrap();
+                let silos: Vec<&Dataset> = tables.silos.iter().map(|(_, data)| data).collect();
+                let (mut fitted, mut validation) = (BTreeSet::new(), BTreeSet::new());
+                for parts in split(&silos, places.as_deref(), BaselineModels::Best) {
+                    fitted.extend(parts.0.iter().map(|row| row % people));
+                    validation.extend(parts.1.iter().map(|row| row % people));
+                }
+                let both = fitted.intersection(&validation).count();
+                assert_eq!(
+                    (both, validation.is_empty()),
+                    (usize::from(people == 1), false),
+                    "{people}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Evaluates the learning curve of a fine-tuned model in the background during training. It uses cores that are idle at
+//! the end of each round, or throughout if there are more cores than agencies.
+//!
+//! This adds no trust. Each result is cached under the hash of its parameters, and is used only if replaying the
+//! evidence gives the same parameters. The replay computes missing results and reports any errors.
+
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::thread::JoinHandle;
+
+use tributary_data::{Assets, Dataset};
+use tributary_federation::trainers::{self, TrainerKind};
+use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
+
+use super::curve::CurveSchedule;
+use super::tester::{Tester, has_base};
+
+/// Maximum number of queued states, and of their parameters in total. Further states are left to the replay.
+const QUEUE_LIMITS: (u64, u64) = (32, 1 << 25);
+
+/// A thread that evaluates submitted states.
+pub struct BackgroundEvaluator {
+    points: CurveSchedule,
+    /// Completed rounds of the last submitted state.
+    last_round: Option<u32>,
+    states: SyncSender<(u32, Vec<f32>, Normalisation)>,
+    /// The round under evaluation, with the completed and total record counts.
+    progress: Receiver<(u32, usize, usize)>,
+    thread: JoinHandle<(Dataset, Option<Tester>)>,
+}
+
+impl BackgroundEvaluator {
+    /// Starts the thread if the job has a base model; other models are quick to evaluate. Returns `None` on a CUDA
+    /// device, which may lack memory for a second copy of the base.
+    pub fn begin(kind: TrainerKind, job: &JobSpec, tables: (Dataset, Assets)) -> Option<Self> {
+        (has_base(&job.model) && !trainers::uses_cuda())
+            .then(|| Self::spawn(kind, job, tables))
+            .flatten()
+    }
+
+    fn spawn(kind: TrainerKind, job: &JobSpec, (test, assets): (Dataset, Assets)) -> Option<Self> {
+        let size = job.model.parameters(job.data.input_width(), job.data.output_width())?;
+        let room = (QUEUE_LIMITS.1 / size.max(1)).min(QUEUE_LIMITS.0) as usize;
+        let (states, waiting) = mpsc::sync_channel::<(u32, Vec<f32>, Normalisation)>(room);
+        let ((sender, progress), own) = (mpsc::channel(), job.clone());
+        let work = move || {
+            let Ok(mut tester) = Tester::new(kind, &own, &assets) else { return (test, None) };
+            for (round, parameters, norm) in waiting {
+                let report = |records| sender.send((round, records, test.len())).is_ok();
+                // The receiver is dropped if the run fails.
+                if !report(0)
+                    || tester.measure(&test, (&parameters, &norm), &mut |n| _ = report(n)).is_err()
+                {
+                    break;
+                }
+            }
+            (test, Some(tester))
+        };
+        let thread = std::thread::Builder::new().spawn(work).ok()?;
+        Some(Self {
+            points: CurveSchedule::for_model(&job.model),
+            last_round: None,
+            states,
+            progress,
+            thread,
+        })
+    }
+
+    /// Submits a state of the run. Repeated states are ignored.
+    pub fn submit(&mut self, plan: &Plan, state: &ModelState) {
+        // Progress is reported only after training ends.
+        self.progress.try_iter().for_each(drop);
+        let round = state.completed;
+        if self.last_round.replace(round) != Some(round) && self.points.includes(plan, round) {
+            let _ = self.states.try_send((
+                round,
+                state.parameters.clone(),
+                state.normalisation.clone(),
+            ));
+        }
+    }
+
+    /// Finishes the queued evaluations on all cores. Returns the test table, and the tester with its cached results and
+    /// base model outputs.
+    pub(super) fn end(self, progress: &mut dyn FnMut(&str)) -> Option<(Dataset, Option<Tester>)> {
+        drop(self.states);
+        trainers::with_all_cores(|| {
+            for (round, done, total) in self.progress {
+                progress(&format!(
+                    "measuring the model after round {round}: {done} of {total} test records"
+                ));
+            }
+        });
+        self.thread.join().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use tributary_federation::conditions::Protocol;
+    use tributary_federation::rounds::{SavedRounds, Setup, run_resumable};
+    use tributary_scenario_loader::scenario::Scenario;
+
+    use super::*;
+    use crate::finish::{FinishTask, finish_simulated};
+
+    #[test]
+    fn figures_from_the_run_count_for_the_states_of_the_evidence_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
+        let mut scenario = Scenario::load(&path).unwrap();
+        scenario.job.choose_rounds(4);
+        scenario.conditions.faults.clear();
+        let data = scenario.data(dir.path()).unwrap();
+        let declared = data.load(&scenario.job.agencies, &scenario.job.data).unwrap().sizes();
+        scenario.choose_hyperparameters(&declared);
+        let (job, trainer) = (&scenario.job, TrainerKind::Reference);
+        for protocol in [Protocol::Sums, Protocol::Full] {
+            let conditions =
+                &tributary_federation::conditions::Conditions { protocol, ..Default::default() };
+            let setup =
+                Setup { job, data: &data, declared: &declared, trainer, seed: 1, conditions };
+            let tables = || (data.load(&[], &job.data).unwrap().test, data.assets());
+            assert!(BackgroundEvaluator::begin(trainer, job, tables()).is_none(), "it has no base");
+            let [mut ahead, mut misled] =
+                [(); 2].map(|()| BackgroundEvaluator::spawn(trainer, job, tables()).unwrap());
+            let mut show = |plan: &Plan, state: &ModelState| {
+                ahead.submit(plan, state);
+                let parameters = state.parameters.iter().map(|value| value + 0.5).collect();
+                misled.submit(plan, &ModelState { parameters, ..state.clone() });
+            };
+            let kept = &mut SavedRounds::default();
+            let outcome = run_resumable(&setup, kept, &mut |_| (), &mut |_| (), &mut show).unwrap();
+            let run = outcome.evidence.write(&dir.path().join(format!("{protocol:?}"))).unwrap();
+            let task = FinishTask {
+                run: &run,
+                job,
+                job_path: &path,
+                data: &data,
+                out: &dir.path().join("out"),
+                trainer,
+                timings: Default::default(),
+                round_millis: None,
+                with_baselines: false,
+                with_trees: false,
+                scenario: None,
+            };
+            let finished = |ahead| {
+                let mut measured = 0;
+                let mut count =
+                    |step: &str| measured += usize::from(step.contains(", measured on"));
+                let summary = finish_simulated(&task, ahead, &mut count).unwrap();
+                (summary.learning_curve, summary.test_log_loss, measured)
+            };
+            let (curve, loss, measured) = finished(None);
+            assert_eq!((curve.len(), measured), (5, 5), "the released model is the last point");
+            assert_eq!(finished(Some(ahead)), (curve.clone(), loss, 0));
+            assert_eq!(finished(Some(misled)), (curve, loss, 5));
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Recognises the files of early 0.1.0 builds, which kept no list of written files.
+//!
+//! The next run deletes the files found here, so their origin must be unambiguous.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::Path;
+
+use serde_json::Value;
+use tributary_federation::error::SimulationError;
+use tributary_federation::evidence::{MANIFEST, MODELS, RECORD, SUMS};
+use tributary_federation::tables::{synthetic, synthetic_text};
+use tributary_model_files::export::read_description;
+use tributary_model_files::hugging_face;
+
+use super::{DATA, EVIDENCE, files};
+use crate::{finish, summary};
+
+/// Returns the names of such files that a folder may contain.
+pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
+    let mut found = files(root, &root.join(DATA))?;
+    found.retain(|name| name.ends_with(".csv") && is_synthetic(&root.join(name)));
+    if !has_summary(root) {
+        return Ok(found);
+    }
+    found.extend(files(root, &root.join(EVIDENCE))?.into_iter().filter(|name| is_evidence(name)));
+    // A job log beside its manifest is evidence that the user supplied.
+    let is_user_evidence = root.join(MANIFEST).is_file();
+    let results = finish::FILES.iter().filter(|name| !is_user_evidence || **name != RECORD);
+    found.extend(results.map(|name| (*name).to_owned()));
+    let model = root.join(finish::MODEL);
+    if let (Ok(file), Ok(about)) = (fs::read(&model), read_description(&model)) {
+        let beside =
+            hugging_face::companion_files(&file, &about.model, &about.data).unwrap_or_default();
+        found.extend(beside.into_iter().map(|(name, _)| name.to_owned()));
+    }
+    Ok(found)
+}
+
+/// Returns whether the folder has a summary, which was the last file written before the report.
+fn has_summary(root: &Path) -> bool {
+    let text = fs::read(root.join(summary::FILE)).unwrap_or_default();
+    let summary = serde_json::from_slice::<Value>(&text).unwrap_or_default();
+    summary["record_head"]["hash"].is_string()
+}
+
+fn is_evidence(name: &str) -> bool {
+    let name = name.strip_prefix(EVIDENCE).unwrap_or(name).trim_start_matches('/');
+    let many = [(SUMS, ".bin"), (MODELS, ".safetensors")];
+    [MANIFEST, RECORD].contains(&name)
+        || many.iter().any(|(folder, kind)| name.starts_with(folder) && name.ends_with(kind))
+}
+
+fn is_synthetic(table: &Path) -> bool {
+    let mut start = Vec::new();
+    let read = File::open(table).and_then(|file| file.take(1000).read_to_end(&mut start));
+    let start = String::from_utf8_lossy(&start);
+    read.is_ok() && (synthetic::is_synthetic(&start) || synthetic_text::is_synthetic(&start))
+}

@@ -1,0 +1,123 @@
+//! Predictions for the agencies' descriptions and their metrics, with and without a private offset that each agency
+//! adds to the shared model's logits.
+//!
+//! The positive rate varies widely between agencies. A model trained at one agency learns that rate for free; the
+//! offset gives a shared model the same information.
+
+use tributary_data::Dataset;
+use tributary_federation::error::SimulationError;
+use tributary_federation::tables::data::all_rows;
+use tributary_federation::trainers::with_all_cores;
+use tributary_job::Normalisation;
+use tributary_training::scoring::metrics;
+use tributary_training::{Rows, Trainer};
+
+use crate::experiment::results::{Quality, mean_and_deviation};
+
+/// Precision of the normal prior on an offset. It keeps the offset finite for an agency with only one class.
+const PRIOR_PRECISION: f64 = 0.3;
+
+/// Newton steps, which are more than enough for one number.
+const NEWTON_STEPS: u32 = 50;
+
+/// Probabilities and labels of an agency's descriptions.
+pub type Predictions = (Vec<f32>, Vec<f32>);
+
+/// Computes the metrics of all agencies' predictions. `can_train` marks the agencies with enough data to train alone.
+///
+/// # Errors
+/// If a figure is not defined: a model that is not finite, or rows of one kind only.
+pub fn quality(answers: &[Predictions], can_train: &[bool]) -> Result<Quality, SimulationError> {
+    let measures =
+        |(p, labels): &Predictions| metrics::auc(p, labels).zip(metrics::accuracy(p, labels));
+    let (probabilities, labels): (Vec<_>, Vec<_>) = answers.iter().cloned().unzip();
+    let all = measures(&(probabilities.concat(), labels.concat()));
+    let own = answers.iter().zip(can_train).filter(|(_, can_train)| **can_train);
+    let (aucs, accuracies): (Vec<f64>, Vec<f64>) = own.filter_map(|(own, _)| measures(own)).unzip();
+    let Some((auc, accuracy)) = all.filter(|_| !aucs.is_empty()) else {
+        let text = "the model is not finite, or the held-out descriptions are of one kind";
+        return Err(SimulationError::Trainer(text.into()));
+    };
+    let (own_auc, own_accuracy) = (mean_and_deviation(&aucs).0, mean_and_deviation(&accuracies).0);
+    Ok(Quality { auc, accuracy, own_auc, own_accuracy })
+}
+
+/// Returns a model's probability and the true label for each row.
+pub fn predict_rows(
+    trainer: &mut dyn Trainer,
+    parameters: &[f32],
+    table: &Dataset,
+) -> Result<Predictions, SimulationError> {
+    let (rows, mut inputs) = (all_rows(table), Vec::new());
+    table.features(&rows, &Normalisation::identity(0), &mut inputs);
+    let inputs = Rows::new(&inputs, table.input_width())?;
+    let probabilities = with_all_cores(|| trainer.predict(parameters, inputs))?;
+    Ok((probabilities, table.labels(&rows)))
+}
+
+/// The offset that fits an agency's training rows best.
+pub fn fit_offset((probabilities, labels): &Predictions) -> f64 {
+    let mut offset = 0.0;
+    for _ in 0..NEWTON_STEPS {
+        let (mut slope, mut curvature) = (PRIOR_PRECISION * offset, PRIOR_PRECISION);
+        for (probability, label) in probabilities.iter().zip(labels) {
+            let p = sigmoid(logit(*probability) + offset);
+            slope += p - f64::from(*label);
+            curvature += p * (1.0 - p);
+        }
+        offset -= (slope / curvature).clamp(-2.0, 2.0);
+    }
+    offset
+}
+
+/// Adds each agency's offset to the logits of its predictions.
+pub fn apply_offsets(answers: &[Predictions], offsets: &[f64]) -> Vec<Predictions> {
+    let shifted = |((probabilities, labels), offset): (&Predictions, &f64)| {
+        let own = probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
+        (own.collect(), labels.clone())
+    };
+    answers.iter().zip(offsets).map(shifted).collect()
+}
+
+fn logit(probability: f32) -> f64 {
+    let p = f64::from(probability).clamp(1e-7, 1.0 - 1e-7);
+    (p / (1.0 - p)).ln()
+}
+
+fn sigmoid(logit: f64) -> f64 {
+    1.0 / (1.0 + (-logit).exp())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_are_measured_together_and_within_agencies_that_can_train() {
+        // Within each agency half of the pairs are in order; over both, more.
+        let answers = vec![
+            (vec![0.1, 0.2, 0.1, 0.2], vec![0.0, 0.0, 1.0, 1.0]),
+            (vec![0.9, 0.8], vec![1.0, 1.0]),
+            (vec![0.3, 0.4], vec![1.0, 0.0]),
+            (Vec::new(), Vec::new()),
+        ];
+        let measured = quality(&answers, &[true, true, false, true]).unwrap();
+        assert_eq!((measured.own_auc, measured.own_accuracy), (0.5, 0.5));
+        assert!((measured.auc - (3.0 + 3.0 + 0.5 + 1.5 + 2.0) / 15.0).abs() < 1e-12);
+        assert_eq!(measured.accuracy, 5.0 / 8.0);
+        assert!(quality(&answers, &[false; 4]).is_err());
+    }
+
+    #[test]
+    fn an_agency_that_says_yes_more_often_moves_up_and_one_that_never_does_far_down() {
+        let labels: Vec<f32> = (0..100).map(|i| f32::from(u8::from(i < 80))).collect();
+        let half = (vec![0.5; 100], labels.clone());
+        let up = fit_offset(&half);
+        assert!((up - 4.0_f64.ln()).abs() < 0.05, "{up}");
+        assert!((apply_offsets(&[half], &[up])[0].0[0] - 0.8).abs() < 0.01);
+        let never = fit_offset(&(vec![0.5; 100], vec![0.0; 100]));
+        assert!((-9.0..-2.5).contains(&never), "{never}");
+        // Calibrated predictions need no offset.
+        assert!(fit_offset(&(vec![0.8; 100], labels)).abs() < 0.01);
+    }
+}

@@ -1,0 +1,94 @@
+//! Finds infeasible cells from their plans, before any training.
+//!
+//! If an epsilon cannot be reached, or a sum needs more agencies than exist, only the affected cells are skipped.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use tributary_federation::error::SimulationError;
+use tributary_federation::trainers::{self, TrainerKind};
+use tributary_job::Plan;
+
+use super::file::SweepCell;
+use super::plan::TrainingMethod;
+
+/// A skipped group of cells that differ only in their seed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InfeasibleCells {
+    /// The cells' name without the seed.
+    pub name: String,
+    /// The reason why they cannot be trained.
+    pub problem: String,
+}
+
+/// Splits the cells into feasible and infeasible ones. Only rows without a result are checked, using tables that are
+/// built below `out`.
+///
+/// # Errors
+/// If no cell is feasible.
+pub fn split_feasible(
+    cells: Vec<SweepCell>,
+    (out, trainer): (&Path, TrainerKind),
+    is_trained: impl Fn(&SweepCell) -> bool,
+) -> Result<(Vec<SweepCell>, Vec<InfeasibleCells>), SimulationError> {
+    let (count, mut records) = (cells.len(), Records::default());
+    let (mut found, mut possible) = (BTreeMap::<String, Option<String>>::new(), Vec::new());
+    for one in cells {
+        let row = one.cell.row().to_owned();
+        let problem = found.entry(row).or_insert_with(|| match is_trained(&one) {
+            true => None,
+            false => check(&one, out, trainer, &mut records).err().map(|e| e.to_string()),
+        });
+        if problem.is_none() {
+            possible.push(one);
+        }
+    }
+    let problems = found.into_iter().filter_map(|(name, problem)| Some((name, problem?)));
+    let left_out: Vec<_> =
+        problems.map(|(name, problem)| InfeasibleCells { name, problem }).collect();
+    match left_out.first().filter(|_| possible.is_empty()) {
+        Some(InfeasibleCells { name, problem }) => Err(SimulationError::Settings(format!(
+            "{count} of {count} cells failed; {name}: {problem}"
+        ))),
+        None => Ok((possible, left_out)),
+    }
+}
+
+/// Cached declared record counts, by data source and data specification.
+type Records = BTreeMap<String, Vec<u64>>;
+
+fn check(
+    one: &SweepCell,
+    out: &Path,
+    trainer: TrainerKind,
+    known: &mut Records,
+) -> Result<(), SimulationError> {
+    let job = &one.cell.job;
+    if one.cell.method != TrainingMethod::Federated {
+        return Ok(());
+    }
+    trainers::check(trainer, (&job.model, &job.data)).map_err(SimulationError::Trainer)?;
+    let (mode, place) = (job.privacy.mode, Arc::as_ptr(&one.source));
+    let read = serde_json::to_string(&(&job.agencies, &job.data, mode.is_private()));
+    let read = read.map_err(SimulationError::settings)?;
+    let key = format!("{place:p} {read}");
+    let declared = match known.get(&key) {
+        Some(declared) => declared.clone(),
+        None => {
+            let data = one.source.data(out)?;
+            let tables = data.load(&job.agencies, &job.data).and_then(|tables| {
+                tables.check(job, &data)?;
+                Ok(tables)
+            });
+            let tables = tables.map_err(|error| one.source.explain_error(error, &job.data))?;
+            let declared = tables.declared(mode);
+            known.insert(key, declared.clone());
+            declared
+        }
+    };
+    let mut job = job.clone();
+    one.conditions.choose_hyperparameters(&mut job, &declared);
+    let plan = Plan::expected(&job, &declared, false);
+    plan.map(drop).map_err(SimulationError::settings)
+}

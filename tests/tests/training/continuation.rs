@@ -1,0 +1,107 @@
+//! Tests that a new job can continue from an ended job's last certified model, and that this can be verified.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use tributary_model_files::description::KEY_FROM_JOB;
+use tributary_model_files::export::{read_model, write_model};
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::call;
+use tributary_tests::{Federation, Job, Outcome};
+
+use crate::identity::help::{call_with_identity, person};
+
+fn submit(federation: &Federation, job: &Job, from: &str) -> Outcome {
+    let file = federation.root().join("next.toml");
+    fs::write(&file, job.to_toml()).unwrap();
+    federation.aggregator.call(&["job", "submit", file.to_str().unwrap(), "--from-job", from])
+}
+
+fn verify(run: &Path) -> Outcome {
+    let mut verify = Command::new(binaries::path(Program::Simulate));
+    call(verify.arg("verify").arg("--run").arg(run))
+}
+
+fn verify_release(release: &Path, evidence: &[&Path]) -> Outcome {
+    let mut verify = Command::new(binaries::path(Program::Simulate));
+    verify.arg("verify").arg(release);
+    for run in evidence {
+        verify.arg("--evidence").arg(run);
+    }
+    call(&mut verify)
+}
+
+#[test]
+fn a_cancelled_job_goes_on_in_a_new_one_where_its_model_was() {
+    let federation = Federation::start(&["north", "east", "south"]);
+    let aggregator = &federation.aggregator;
+    let old = aggregator.submit(&federation.job(400));
+    aggregator.wait_for_round(&old, 4);
+    let job = federation.job(2);
+    submit(&federation, &job, &old).refused(&[&old, "is training", "job cancel"]);
+    submit(&federation, &job, "toy-0").refused(&["no job toy-0", "job list"]);
+    let early = federation.root().join("early.safetensors");
+    let early = ["model", "export", &old, "--out", early.to_str().unwrap()];
+    aggregator.call(&early).refused(&[&old, "is training", "job cancel"]);
+    aggregator.call(&["job", "cancel", &old]).ok();
+    let wider = Job { hidden: "[5]".into(), ..job.clone() };
+    submit(&federation, &wider, &old).refused(&["model must be as in job toy"]);
+
+    let next = submit(&federation, &job, &old).last_line();
+    assert_eq!(aggregator.wait_until_done(&next)["from_job"], old.as_str());
+    let (before, after) = (federation.evidence(&old), federation.evidence(&next));
+    assert!(before.state.completed >= 4);
+    assert_eq!(after.first.parameters, before.state.parameters);
+    assert_eq!(after.first.normalisation, before.state.normalisation);
+    let operations: Vec<_> = after.rounds.iter().map(|r| r.operation.as_str()).collect();
+    assert_eq!(operations, ["training", "training"], "the statistics are known already");
+    let run = federation.export(&next);
+    let model = run.join("model.safetensors");
+    aggregator.call(&["model", "export", &next, "--out", model.to_str().unwrap()]).ok();
+    let said = verify(&run).ok();
+    assert!(said.contains(&format!("certified model of job {}", before.job.hash())), "{said}");
+    let card = fs::read_to_string(run.join("model-card.md")).unwrap();
+    assert!(card.contains(&format!("went on from the model of job `{}`", before.job.hash())));
+    let mut file = read_model(&model, &after.job.plan().layout).unwrap();
+    file.metadata.remove(KEY_FROM_JOB).unwrap();
+    write_model(&model, &after.job.plan().layout, &file.parameters, &file.metadata).unwrap();
+    verify(&run).refused(&["NOT VERIFIED", KEY_FROM_JOB]);
+
+    // The evidence of both jobs proves the model's origin.
+    let release = federation.root().join("release");
+    let out = release.to_str().unwrap();
+    aggregator.call(&["model", "release", &next, "--out", out]).ok();
+    let (newer, older) = (federation.export(&next), federation.export(&old));
+    let said = verify_release(&release, &[&newer]).ok();
+    assert!(said.contains("none given of job toy"), "{said}");
+    let said = verify_release(&release, &[&newer, &older]).ok();
+    assert!(said.contains("the lineage of job toy computed again"), "{said}");
+    assert!(!said.contains("none given"), "{said}");
+
+    // The finished second job can be continued too, from a researcher's own machine.
+    let ada = person(aggregator, federation.root(), "researcher", "ada");
+    let file = federation.root().join("next.toml");
+    let args = ["job", "submit", file.to_str().unwrap(), "--from-job"];
+    call_with_identity(&ada, &[&args[..], &["toy-0"]].concat()).refused(&["no job toy-0"]);
+    fs::write(&file, job.to_toml()).unwrap();
+    let last = call_with_identity(&ada, &[&args[..], &[next.as_str()]].concat()).last_line();
+    assert_eq!(aggregator.wait_until_done(&last)["from_job"], next.as_str());
+    assert_eq!(federation.evidence(&last).first.parameters, after.state.parameters);
+    let run = federation.export(&last);
+    verify(&run).ok();
+
+    // Another state or another job in its place is refused.
+    let state = run.join("start/state.bin");
+    let certified = fs::read(&state).unwrap();
+    let mut changed = certified.clone();
+    changed[certified.len() / 2] ^= 1;
+    fs::write(&state, changed).unwrap();
+    verify(&run).refused(&["NOT VERIFIED", "the job to continue from"]);
+    fs::write(&state, certified).unwrap();
+    verify(&run).ok();
+    fs::copy(run.join("manifest.json"), run.join("start/manifest.json")).unwrap();
+    verify(&run).refused(&["NOT VERIFIED", "not the manifest of job"]);
+}
