@@ -16,9 +16,10 @@ pub(crate) fn check_stata(path: &Path) -> Result<(), String> {
         file.read_exact_at(&mut last, file.metadata()?.len().saturating_sub(END.len() as u64))?;
         Ok(first != *b"<" || last == END)
     };
-    match is_complete().map_err(|error| error.to_string())? {
-        true => Ok(()),
-        false => Err("the file is truncated: copy it again".into()),
+    if is_complete().map_err(|error| error.to_string())? {
+        Ok(())
+    } else {
+        Err("the file is truncated: copy it again".into())
     }
 }
 

@@ -43,12 +43,13 @@ fn row_limit(declared: u64) -> u64 {
 
 fn check_names(table: &dyn Table) -> Result<(), DataError> {
     let names = table.names().unwrap_or_default();
-    match names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
-        true => Err(DataError::Malformed(
+    if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
+        Err(DataError::Malformed(
             "line 1: the header is not UTF-8: save the file as UTF-8, or name its encoding under [file] of a mapping"
                 .into(),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -34,9 +34,10 @@ pub struct ClipNormError {
 /// # Errors
 /// [`ClipNormError`].
 pub fn check_clip_norm(clip_norm: f64) -> Result<(), ClipNormError> {
-    match (1e-30..=1e30).contains(&clip_norm) {
-        true => Ok(()),
-        false => Err(ClipNormError { found: clip_norm }),
+    if (1e-30..=1e30).contains(&clip_norm) {
+        Ok(())
+    } else {
+        Err(ClipNormError { found: clip_norm })
     }
 }
 

@@ -142,9 +142,10 @@ impl<N: Network> TrainerCore<N> {
         let sum = sum_vectors(
             parts.map_err(crate::backend_error)?.into_iter().map(|(_, sum)| sum).collect(),
         );
-        match sum.iter().all(|v| v.is_finite()) && !inputs.any_bad() {
-            true => Ok(sum),
-            false => Err(TrainerError::NonFinite),
+        if sum.iter().all(|v| v.is_finite()) && !inputs.any_bad() {
+            Ok(sum)
+        } else {
+            Err(TrainerError::NonFinite)
         }
     }
 

@@ -176,9 +176,10 @@ impl<F: Family> Trainer for UnitTrainer<F> {
             self.core.step(&inputs, learning_rate)?;
         }
         parameters.copy_from_slice(&self.core.parameters.flat().map_err(backend_error)?);
-        match parameters.iter().all(|value| value.is_finite()) {
-            true => Ok(true),
-            false => Err(TrainerError::NonFinite),
+        if parameters.iter().all(|value| value.is_finite()) {
+            Ok(true)
+        } else {
+            Err(TrainerError::NonFinite)
         }
     }
 

@@ -126,9 +126,10 @@ impl Shard {
                 .map(|bytes| bf16::from_le_bytes(*bytes).to_f32())
                 .collect(),
         };
-        match values.iter().all(|v| v.is_finite()) {
-            true => Ok(values),
-            false => Err(format!("{name} has values that are not finite")),
+        if values.iter().all(|v| v.is_finite()) {
+            Ok(values)
+        } else {
+            Err(format!("{name} has values that are not finite"))
         }
     }
 }

@@ -9,9 +9,10 @@ pub(super) fn print_item(
     item: &impl Serialize,
     sections: &[Section],
 ) -> anyhow::Result<()> {
-    match json {
-        true => println!("{}", serde_json::to_string(item)?),
-        false => print!("{}", tributary_process::hints::spell(&format_sections(sections))),
+    if json {
+        println!("{}", serde_json::to_string(item)?)
+    } else {
+        print!("{}", tributary_process::hints::spell(&format_sections(sections)))
     }
     Ok(())
 }
@@ -22,11 +23,12 @@ pub(super) fn print_list<T: Serialize>(
     items: &[T],
     format_item: fn(&T) -> String,
 ) -> anyhow::Result<()> {
-    match json {
-        true => println!("{}", serde_json::to_string_pretty(items)?),
-        false => items
+    if json {
+        println!("{}", serde_json::to_string_pretty(items)?)
+    } else {
+        items
             .iter()
-            .for_each(|item| print!("{}", tributary_process::hints::spell(&format_item(item)))),
+            .for_each(|item| print!("{}", tributary_process::hints::spell(&format_item(item))))
     }
     Ok(())
 }

@@ -91,9 +91,10 @@ impl Gathering {
             return Version::LACKS_HEADROOM;
         }
         // Report the job's other requirements instead if they need at least as new a version.
-        match self.continues_job && Version::minimum_for(&self.spec) < Version::WITH_CONTINUATION {
-            true => Version::LACKS_CONTINUATION,
-            false => Version::outdated_message(&self.spec),
+        if self.continues_job && Version::minimum_for(&self.spec) < Version::WITH_CONTINUATION {
+            Version::LACKS_CONTINUATION
+        } else {
+            Version::outdated_message(&self.spec)
         }
     }
 

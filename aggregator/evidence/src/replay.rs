@@ -127,9 +127,10 @@ pub fn replay_with<E: From<EvidenceError>>(
         let at = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
         };
-        let certified = match record.unmasked {
-            true => None,
-            false => Some(step.verify_certificate(previous).map_err(at)?),
+        let certified = if record.unmasked {
+            None
+        } else {
+            Some(step.verify_certificate(previous).map_err(at)?)
         };
         let sum = run.read_sum(round.entry.round)?;
         let next = match &certified {

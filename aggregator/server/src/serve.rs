@@ -86,9 +86,10 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
             tracing::info!(%error, "commands on this machine will open the state directly")
         }
     }
-    let mut member = match store.is_shared() {
-        true => Some(Member::join(&dir, &config, &identity, trust.clone()).await?),
-        false => None,
+    let mut member = if store.is_shared() {
+        Some(Member::join(&dir, &config, &identity, trust.clone()).await?)
+    } else {
+        None
     };
     crate::sweeper::start(store.clone(), objects_answer, metrics.clone()).await;
     let cluster = member.as_ref().map(|member| member.cluster.clone());

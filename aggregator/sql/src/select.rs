@@ -156,12 +156,11 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
         || !select.distribute_by.is_empty()
         || !select.sort_by.is_empty()
         || !select.named_window.is_empty();
-    match unusual {
-        true => {
-            let problem = "a query is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
+    if unusual {
+        let problem = "a query is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
             refuse(Location::empty(), problem)
-        }
-        false => Ok(()),
+    } else {
+        Ok(())
     }
 }
 
@@ -334,11 +333,12 @@ fn check_depth(question: &ParsedQuery) -> Result<(), Refusal> {
     let shallow = values.all(|value| value.depth() <= MAX_DEPTH)
         && question.filter.iter().all(|filter| filter.depth() <= MAX_DEPTH)
         && question.having.iter().all(|having| having.is_shallow(MAX_DEPTH));
-    match shallow {
-        true => Ok(()),
-        false => refuse(
+    if shallow {
+        Ok(())
+    } else {
+        refuse(
             Location::empty(),
             format!("more than {MAX_DEPTH} levels of nesting: simplify the query"),
-        ),
+        )
     }
 }

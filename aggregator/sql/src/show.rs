@@ -206,9 +206,10 @@ fn rounded_number(value: f64, within: Option<(f64, f64)>) -> Value {
 
 /// Returns the number of decimals at which the last digit is about as large as `width`.
 fn decimals(width: f64) -> usize {
-    match width.is_finite() && width > 0.0 {
-        true => (-width.log10().floor()).clamp(0.0, 12.0) as usize,
-        false => 2,
+    if width.is_finite() && width > 0.0 {
+        (-width.log10().floor()).clamp(0.0, 12.0) as usize
+    } else {
+        2
     }
 }
 

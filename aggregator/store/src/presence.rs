@@ -59,9 +59,10 @@ impl Store {
     pub async fn connected_with_process(
         &self,
     ) -> Result<Vec<(ConnectedAgency, String)>, StoreError> {
-        let process_condition = match self.is_shared() {
-            true => format!("IN (SELECT name FROM process WHERE until > {})", self.pool.clock()),
-            false => "= ''".to_owned(),
+        let process_condition = if self.is_shared() {
+            format!("IN (SELECT name FROM process WHERE until > {})", self.pool.clock())
+        } else {
+            "= ''".to_owned()
         };
         let select = format!(
             "SELECT agency, since, software, process FROM session WHERE session.process {process_condition}

@@ -220,14 +220,15 @@ pub fn weights(folder: &Path) -> Result<Vec<String>, HubError> {
         return Ok(vec![WEIGHTS.to_owned()]);
     }
     let index = folder.join(INDEX);
-    match index.is_file() {
-        true => shard_names(&read_json(&index)?)
-            .ok_or_else(|| HubError::file(&index, "names no files with weights")),
-        false => Err(HubError::file(
+    if index.is_file() {
+        shard_names(&read_json(&index)?)
+            .ok_or_else(|| HubError::file(&index, "names no files with weights"))
+    } else {
+        Err(HubError::file(
             folder,
             "has no model.safetensors; a model in another format is converted by transformers: \
              `model.save_pretrained(FOLDER)`",
-        )),
+        ))
     }
 }
 

@@ -258,9 +258,10 @@ impl Render for Table {
     fn render(&self) -> Markup {
         let headings = self.headings.iter().enumerate();
         let columns: Vec<Column<'_>> = headings
-            .map(|(at, heading)| match self.numeric_columns.contains(&at) {
-                true => Column::Number(heading),
-                false => Column::Text(heading),
+            .map(|(at, heading)| if self.numeric_columns.contains(&at) {
+                Column::Number(heading)
+            } else {
+                Column::Text(heading)
             })
             .collect();
         let rows: Vec<Vec<Markup>> =

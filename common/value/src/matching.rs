@@ -26,9 +26,10 @@ pub fn is_missing(text: &[u8]) -> bool {
 /// Parses a boolean. `1.0` and `0.0` are accepted, because programs write them when a column has missing values.
 pub fn parse_bool(text: &[u8]) -> Option<bool> {
     let is_one = |words: &[&str]| words.iter().any(|w| w.as_bytes().eq_ignore_ascii_case(text));
-    match is_one(&["true", "t", "yes", "y", "1", "1.0"]) {
-        true => Some(true),
-        false => is_one(&["false", "f", "no", "n", "0", "0.0"]).then_some(false),
+    if is_one(&["true", "t", "yes", "y", "1", "1.0"]) {
+        Some(true)
+    } else {
+        is_one(&["false", "f", "no", "n", "0", "0.0"]).then_some(false)
     }
 }
 

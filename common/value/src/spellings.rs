@@ -111,16 +111,15 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
     }
     let mut merged = Vec::with_capacity(values.len());
     for value in &values {
-        match value.are_distinct() {
-            true => merged.extend(value.spellings.iter().map(|(text, ..)| *text)),
-            false => {
-                // Ties go to the first spelling. Avoid forms like `1001.0`, which are artefacts of floating-point
+        if value.are_distinct() {
+            merged.extend(value.spellings.iter().map(|(text, ..)| *text))
+        } else {
+            // Ties go to the first spelling. Avoid forms like `1001.0`, which are artefacts of floating-point
                 // columns.
                 let rank =
                     |(text, count, _): &&(&str, usize, usize)| (!text.ends_with(".0"), *count);
                 let usual = value.spellings.iter().rev().max_by_key(rank);
                 merged.extend(usual.map(|(text, ..)| *text));
-            }
         }
     }
     merged

@@ -170,9 +170,10 @@ impl AccountTerms {
     pub fn method_with_room(&self, now: &Spent, more: &Spent) -> Option<AccountingMethod> {
         let fits = |now: f64, more: f64, capacity: f64| (now + more) * (1.0 + SLACK) <= capacity;
         let gaussian = |limit: GaussianLimit| fits(now.gaussian, more.gaussian, limit.mu_squared);
-        match self.gaussian.is_some_and(gaussian) {
-            true => Some(AccountingMethod::Gaussian),
-            false => fits(now.rdp, more.rdp, self.rdp).then_some(AccountingMethod::Renyi),
+        if self.gaussian.is_some_and(gaussian) {
+            Some(AccountingMethod::Gaussian)
+        } else {
+            fits(now.rdp, more.rdp, self.rdp).then_some(AccountingMethod::Renyi)
         }
     }
 
@@ -187,9 +188,10 @@ impl AccountTerms {
 
     /// Converts a spent amount to epsilon by the tighter method. Returns 0 if nothing is spent.
     pub fn epsilon_at(&self, spent: &Spent) -> f64 {
-        let renyi = match spent.rdp > 0.0 {
-            true => (spent.rdp + conversion_cost(self.order, self.renyi_delta())).next_up(),
-            false => 0.0,
+        let renyi = if spent.rdp > 0.0 {
+            (spent.rdp + conversion_cost(self.order, self.renyi_delta())).next_up()
+        } else {
+            0.0
         };
         match &self.gaussian {
             Some(limit) => limit.epsilon(spent.gaussian, self.gaussian_delta()).min(renyi),

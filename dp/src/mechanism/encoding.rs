@@ -102,9 +102,10 @@ impl Encoding {
             return Err(DpError::parameter("max_units_per_node", units, "between 1 and 2^26"));
         }
         let largest = (LANE_LIMIT / f64::from(cohort)).floor();
-        let scale = match finest {
-            true => (largest - 2.0) / (clip_norm * (1.0 + SUM_ROUNDING) * units as f64),
-            false => RESOLUTION * (dimension as f64).sqrt() / clip_norm,
+        let scale = if finest {
+            (largest - 2.0) / (clip_norm * (1.0 + SUM_ROUNDING) * units as f64)
+        } else {
+            RESOLUTION * (dimension as f64).sqrt() / clip_norm
         };
         let reachable = scale * clip_norm * (1.0 + SUM_ROUNDING) * units as f64 + 1.0;
         let clamp = largest.min(reachable.ceil()) as i64;

@@ -243,9 +243,10 @@ impl Runner<'_> {
             .sqrt();
         let slack = normal_limit(SIGNIFICANCE_PER_CHECK) * spread / (bound * bound);
         let measured = squared.max(0.0).sqrt() / bound;
-        let description = match self.subject.is_compact() {
-            true => "L2 distance that the canary makes, over the clip norm",
-            false => "L2 distance that the canary makes, over the sensitivity",
+        let description = if self.subject.is_compact() {
+            "L2 distance that the canary makes, over the clip norm"
+        } else {
+            "L2 distance that the canary makes, over the sensitivity"
         };
         let at_most = Some((1.0 + slack).sqrt());
         Ok(Check::within(format!("sensitivity.{background}"), measured, None, at_most, description))

@@ -173,17 +173,18 @@ impl fmt::Display for Verdict {
             record.head.length, record.head.hash
         )?;
         let (rounds, quorum) = (record.rounds.len(), plan.thresholds.quorum);
-        match record.unmasked {
-            true => writeln!(
+        if record.unmasked {
+            writeln!(
                 f,
                 "rounds      {rounds} of {}; NOT CERTIFIED: vectors were added in the open, and no agency signed",
                 plan.rounds
-            ),
-            false => writeln!(
+            )
+        } else {
+            writeln!(
                 f,
                 "rounds      {rounds} of {} certified; each by a quorum of at least {quorum} agencies",
                 plan.rounds
-            ),
+            )
         }?;
         if let Some(remark) = record.remark_on_empty_rounds(plan) {
             writeln!(f, "            {remark}")?;
@@ -194,9 +195,10 @@ impl fmt::Display for Verdict {
         if plan.is_settled(state) {
             writeln!(f, "            the fairness verdict left no gap to explain")?;
         }
-        match record.unmasked {
-            true => writeln!(f, "sums        each leads to the state in the job log")?,
-            false => writeln!(f, "sums        each is the one that was certified")?,
+        if record.unmasked {
+            writeln!(f, "sums        each leads to the state in the job log")?
+        } else {
+            writeln!(f, "sums        each is the one that was certified")?
         }
         if self.sources > 0 {
             writeln!(f, "sources     {}, each signed by its agency for this job", self.sources)?;

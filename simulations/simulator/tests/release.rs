@@ -254,9 +254,10 @@ fn a_record_without_certificates_proves_no_release() {
         }
         std::fs::write(run.record(), lines).unwrap();
         let (findings, _) = verdict(&released.release(), None, Some(run.root()));
-        let said = match keeps_certificates {
-            true => "round 0: has a certificate",
-            false => "the evidence of job toy is of a simulation in which no agency has signed",
+        let said = if keeps_certificates {
+            "round 0: has a certificate"
+        } else {
+            "the evidence of job toy is of a simulation in which no agency has signed"
         };
         assert!(matches!(&findings[..], [one] if one.starts_with(said)), "{findings:?}");
     }

@@ -87,9 +87,10 @@ pub(crate) fn copy() -> tempfile::TempDir {
         for entry in std::fs::read_dir(from).unwrap() {
             let entry = entry.unwrap();
             let target = to.join(entry.file_name());
-            match entry.file_type().unwrap().is_dir() {
-                true => copy_tree(&entry.path(), &target),
-                false => drop(std::fs::copy(entry.path(), target).unwrap()),
+            if entry.file_type().unwrap().is_dir() {
+                copy_tree(&entry.path(), &target)
+            } else {
+                drop(std::fs::copy(entry.path(), target).unwrap())
             }
         }
     }

@@ -45,14 +45,16 @@ fn prepare(node: &Node, allows: bool) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD).unwrap();
     node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
-    let operations = match allows {
-        true => "operations = [\"statistics\", \"training\", \"query\"]",
-        false => "operations = [\"statistics\", \"training\"]",
+    let operations = if allows {
+        "operations = [\"statistics\", \"training\", \"query\"]"
+    } else {
+        "operations = [\"statistics\", \"training\"]"
     };
     node.edit("policy.toml", |policy| {
-        let line = |line: &str| match line.starts_with("operations = ") {
-            true => format!("{operations}\n"),
-            false => format!("{line}\n"),
+        let line = |line: &str| if line.starts_with("operations = ") {
+            format!("{operations}\n")
+        } else {
+            format!("{line}\n")
         };
         let policy: String = policy.lines().map(line).collect();
         policy.replace("required = false", "required = true") + AUTOMATIC

@@ -20,18 +20,20 @@ pub fn force(processes: &mut Federation, job: &str, freeze: bool) -> Result<Opti
         return Ok(None);
     }
     let Some(owner) = processes.owner(job)? else { return Ok(None) };
-    match freeze {
-        true => processes.freeze(owner, true)?,
-        false => _ = processes.kill(owner)?,
+    if freeze {
+        processes.freeze(owner, true)?
+    } else {
+        _ = processes.kill(owner)?;
     }
     let begun = Instant::now();
     // A write that was in flight may still be stored.
     interrupt::sleep(POLL)?;
     let (before, _) = next_round(processes, job, begun)?;
     let seconds = begun.elapsed().as_secs_f64();
-    match freeze {
-        true => processes.freeze(owner, false)?,
-        false => processes.start(owner)?,
+    if freeze {
+        processes.freeze(owner, false)?
+    } else {
+        processes.start(owner)?
     }
     Ok(is_open(before.state).then_some(seconds))
 }

@@ -192,9 +192,10 @@ impl Rule {
             Origin::Column(_) => {
                 let cell = positions.first().map_or(Cell::Missing, |position| row.cell(*position));
                 let meaning = positions.first().and_then(|position| {
-                    match self.missing.matches_number(row, *position) {
-                        true => Some(Number::Missing),
-                        false => row.number_override(*position),
+                    if self.missing.matches_number(row, *position) {
+                        Some(Number::Missing)
+                    } else {
+                        row.number_override(*position)
                     }
                 });
                 let is_number = self.codes.is_none() && self.date.is_none();

@@ -133,9 +133,10 @@ impl CellDecoder {
             Some(Cast::Numbers(column)) => column.classify(row.number(at)),
             Some(Cast::Times(column)) => {
                 let cell = row.cell(at);
-                let number = match cell.is_invalid() {
-                    true => Number::Invalid,
-                    false => column.find(cell.text(scratch), zone),
+                let number = if cell.is_invalid() {
+                    Number::Invalid
+                } else {
+                    column.find(cell.text(scratch), zone)
                 };
                 column.numbers.classify(number)
             }

@@ -70,9 +70,10 @@ impl Records {
 
 /// Replaces line breaks in a column name with spaces. Column lookup accepts both forms.
 fn on_one_line(name: &str) -> String {
-    match name.contains(['\n', '\r', '\t']) {
-        true => name.split_whitespace().collect::<Vec<_>>().join(" "),
-        false => name.trim().to_owned(),
+    if name.contains(['\n', '\r', '\t']) {
+        name.split_whitespace().collect::<Vec<_>>().join(" ")
+    } else {
+        name.trim().to_owned()
     }
 }
 

@@ -207,9 +207,10 @@ impl ReportDisplay<'_> {
         let (bad, _) = column.without_dates();
         if share(bad) >= NOTABLE_FRACTION {
             let amount = percent(bad);
-            let hint = match 2 * column.decimal_commas > bad {
-                true => "set decimal = \",\" in the mapping if the file writes 1,5 for 1.5",
-                false => "list the values that mean missing, or add a code table",
+            let hint = if 2 * column.decimal_commas > bad {
+                "set decimal = \",\" in the mapping if the file writes 1,5 for 1.5"
+            } else {
+                "list the values that mean missing, or add a code table"
             };
             writeln!(f, "    {amount} not numbers: {hint}")?;
         }

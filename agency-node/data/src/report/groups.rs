@@ -46,9 +46,10 @@ impl GroupReport {
         self.other += 1;
         let (cell, mut scratch) = (row.cell(column.at), Vec::new());
         let text = cell.text(&mut scratch);
-        match text.is_empty() || (is_missing(text) && !cell.is_invalid()) {
-            true => self.missing += 1,
-            false => self.codes.add(text),
+        if text.is_empty() || (is_missing(text) && !cell.is_invalid()) {
+            self.missing += 1;
+        } else {
+            self.codes.add(text)
         }
     }
 

@@ -96,9 +96,10 @@ impl ColumnReport {
     /// Returns the counts of non-numeric and of unlisted cells, excluding invalid dates.
     fn without_dates(&self) -> (u64, u64) {
         let Self { bad, unlisted, invalid_dates: no_dates, .. } = self;
-        match self.is_category {
-            true => (*bad, unlisted.saturating_sub(*no_dates)),
-            false => (bad.saturating_sub(*no_dates), *unlisted),
+        if self.is_category {
+            (*bad, unlisted.saturating_sub(*no_dates))
+        } else {
+            (bad.saturating_sub(*no_dates), *unlisted)
         }
     }
 

@@ -129,9 +129,10 @@ impl Vectors {
         let count = |of: &Self, record| of.records.get(record).copied().unwrap_or(0);
         let lost: i64 = before.records.iter().map(|(r, n)| (n - count(self, r)).max(0)).sum();
         let new: i64 = self.records.iter().map(|(r, n)| (n - count(before, r)).max(0)).sum();
-        match lost == 0 && new <= 1 {
-            true => Ok(()),
-            false => Err(format!("training loses {lost} records and gains {new}")),
+        if lost == 0 && new <= 1 {
+            Ok(())
+        } else {
+            Err(format!("training loses {lost} records and gains {new}"))
         }
     }
 }

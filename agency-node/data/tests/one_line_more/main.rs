@@ -162,9 +162,10 @@ impl Table {
         let (line, at) = more.unwrap_or(("", 0));
         let (before, behind) = self.rows.split_at(at);
         let text = self.header.clone() + &before.concat() + line + &behind.concat();
-        let bytes = match self.wide {
-            true => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            false => text.into_bytes(),
+        let bytes = if self.wide {
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+        } else {
+            text.into_bytes()
         };
         fs::write(folder.join(self.name), bytes).unwrap();
     }

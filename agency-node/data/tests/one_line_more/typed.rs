@@ -99,9 +99,10 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
         let far = distance_moved(path, &months(mark), &question(), |more| {
             let texts =
                 (0..ROWS).map(|row| day(row).0.map(|number| format!("{number:02}")).join(mark));
-            let seen = match more {
-                false => Cells::Moment((0..ROWS).map(|row| day(row).1).collect()),
-                true => Cells::Text(texts.chain([odd.to_owned()]).collect()),
+            let seen = if more {
+                Cells::Text(texts.chain([odd.to_owned()]).collect())
+            } else {
+                Cells::Moment((0..ROWS).map(|row| day(row).1).collect())
             };
             write(path, &[("port", ports(ROWS + i64::from(more))), ("seen", seen)]);
         });
@@ -111,13 +112,15 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     for comma in [false, true] {
         let far = distance_moved(path, "", &question(), |more| {
             let number = |row: i64| (row % 17) as f64 / 2.0;
-            let text = |row| match comma {
-                true => number(row).to_string().replace('.', ","),
-                false => number(row).to_string(),
+            let text = |row| if comma {
+                number(row).to_string().replace('.', ",")
+            } else {
+                number(row).to_string()
             };
-            let x = match more {
-                false => Cells::Decimal((0..ROWS).map(number).collect()),
-                true => Cells::Text((0..ROWS).map(text).chain(["V17".to_owned()]).collect()),
+            let x = if more {
+                Cells::Text((0..ROWS).map(text).chain(["V17".to_owned()]).collect())
+            } else {
+                Cells::Decimal((0..ROWS).map(number).collect())
             };
             write(path, &[("port", ports(ROWS + i64::from(more))), ("x", x)]);
         });
@@ -226,9 +229,10 @@ fn a_time_or_a_word_among_days_changes_no_other() {
         let path = &folder.path().join("t.parquet");
         let far = distance_moved(path, &own, &question(), |more| {
             let texts = (0..ROWS).map(|row| iso(row) + " 00:00:00");
-            let seen = match more {
-                false => Cells::Moment((0..ROWS).map(|row| day(row).1).collect()),
-                true => Cells::Text(texts.chain(["unknown".to_owned()]).collect()),
+            let seen = if more {
+                Cells::Text(texts.chain(["unknown".to_owned()]).collect())
+            } else {
+                Cells::Moment((0..ROWS).map(|row| day(row).1).collect())
             };
             write(path, &[("port", ports(ROWS + i64::from(more))), ("seen", seen)]);
         });
@@ -246,10 +250,11 @@ fn a_row_that_is_nobody_s_takes_no_person_out() {
     let who = |row: i64| 100_000_000_000_000_000 + row * 1_000_003;
     let far = distance_moved(path, "", &spec, |more| {
         let (rows, all) = (0..ROWS, ROWS + i64::from(more));
-        let who = match more {
-            false => Cells::Whole(rows.map(who).collect()),
+        let who = if more {
             // As floating-point numbers, which lose their last digits.
-            true => Cells::Decimal(rows.map(|row| who(row) as f64).chain([f64::NAN]).collect()),
+Cells::Decimal(rows.map(|row| who(row) as f64).chain([f64::NAN]).collect())
+        } else {
+            Cells::Whole(rows.map(who).collect())
         };
         let x = Cells::Whole((0..all).map(|row| row % 9).collect());
         write(path, &[("who", who), ("port", ports(all)), ("x", x)]);

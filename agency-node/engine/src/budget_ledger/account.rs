@@ -295,9 +295,10 @@ impl BudgetAccount {
         if self.closed.contains(job) {
             return Err(BudgetError::Ended(job.to_owned()));
         }
-        match self.open.contains_key(job) {
-            true => Err(BudgetError::AlreadyReserved(job.to_owned())),
-            false => Ok(()),
+        if self.open.contains_key(job) {
+            Err(BudgetError::AlreadyReserved(job.to_owned()))
+        } else {
+            Ok(())
         }
     }
 

@@ -87,9 +87,10 @@ impl BudgetLedger {
     /// already open. Returns `None` if there is no account or the cost is invalid.
     pub fn epsilon_after_job(&self, dataset: &str, job: &str, cost: &JobCost) -> Option<f64> {
         let account = self.account(dataset)?;
-        match account.open.contains_key(job) {
-            true => Some(account.limit.epsilon_at(&account.committed())),
-            false => account.epsilon_with(cost),
+        if account.open.contains_key(job) {
+            Some(account.limit.epsilon_at(&account.committed()))
+        } else {
+            account.epsilon_with(cost)
         }
     }
 

@@ -46,9 +46,10 @@ impl BudgetLedger {
                 return Err(MergeError::JobOpen { dataset, job }.into());
             }
         }
-        match one.limit.unit == two.limit.unit {
-            true => Ok((one, two)),
-            false => Err(MergeError::DifferentUnits(one.limit.unit, two.limit.unit).into()),
+        if one.limit.unit == two.limit.unit {
+            Ok((one, two))
+        } else {
+            Err(MergeError::DifferentUnits(one.limit.unit, two.limit.unit).into())
         }
     }
 

@@ -93,9 +93,10 @@ impl ApprovalSubject<'_> {
         if !names.is_empty() {
             void.insert(0, self.describe_missing(policy, &names, required));
         }
-        Err(ApprovalLapse::Void(match void.is_empty() {
-            true => self.describe_awaited_stewards(policy, consent),
-            false => void.join("; "),
+        Err(ApprovalLapse::Void(if void.is_empty() {
+            self.describe_awaited_stewards(policy, consent)
+        } else {
+            void.join("; ")
         }))
     }
 

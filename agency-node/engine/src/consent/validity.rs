@@ -190,14 +190,15 @@ impl ApprovalSubject<'_> {
         let Some(seen) = &approval.hidden else { return Ok(()) };
         let new: Vec<String> =
             self.hidden.iter().filter(|name| !seen.contains(name)).cloned().collect();
-        match new.is_empty() {
-            true => Ok(()),
-            false => Err(ApprovalError::ColumnsHidden {
+        if new.is_empty() {
+            Ok(())
+        } else {
+            Err(ApprovalError::ColumnsHidden {
                 dataset: self.dataset.to_owned(),
                 columns: new,
                 steward: approval.steward.clone(),
                 what: self.kind.name(),
-            }),
+            })
         }
     }
 

@@ -39,9 +39,10 @@ impl Contribution for Evaluation {
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let ends = match plan.rules.is_some_and(|rules| rules.patience.is_some()) {
-            true => "; the job ends early once they stop improving",
-            false => "",
+        let ends = if plan.rules.is_some_and(|rules| rules.patience.is_some()) {
+            "; the job ends early once they stop improving"
+        } else {
+            ""
         };
         format!(
             "one masked vector of {} numbers for each of {} evaluations on held-out records (up to {} \

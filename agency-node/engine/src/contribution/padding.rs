@@ -27,9 +27,10 @@ impl ComputedRows {
     pub(super) fn count<'a>(rows: impl Iterator<Item = &'a u32>, cached_rows: usize) -> Self {
         let mut counts = Self::default();
         for row in rows {
-            match (*row as usize) < cached_rows {
-                true => counts.cached += 1,
-                false => counts.uncached += 1,
+            if (*row as usize) < cached_rows {
+                counts.cached += 1;
+            } else {
+                counts.uncached += 1;
             }
         }
         counts

@@ -34,9 +34,10 @@ impl Contribution for Statistics {
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let what = match plan.grows_trees() {
-            true => "counts of records by column, range of values and outcome",
-            false => "the means and variances of the numeric columns",
+        let what = if plan.grows_trees() {
+            "counts of records by column, range of values and outcome"
+        } else {
+            "the means and variances of the numeric columns"
         };
         format!(
             "one masked vector of {} numbers for {what} (up to {} attempts)",

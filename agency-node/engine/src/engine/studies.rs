@@ -324,9 +324,10 @@ impl Engine {
         if tomorrow.is_none_or(|tomorrow| study.asked.on > tomorrow.date().to_string()) {
             return Err(StudyOfferError::FromFuture(study.asked.on));
         }
-        match is_over(&study, now) {
-            true => Err(StudyOfferError::Expired(study.until)),
-            false => Ok(study),
+        if is_over(&study, now) {
+            Err(StudyOfferError::Expired(study.until))
+        } else {
+            Ok(study)
         }
     }
 

@@ -55,9 +55,10 @@ impl Hours {
         let at = at.to_offset(time::UtcOffset::UTC);
         let (today, now) = (at.weekday(), u16::from(at.hour()) * 60 + u16::from(at.minute()));
         let on = |day: Weekday| self.days.contains(&day);
-        match self.from < self.to {
-            true => on(today) && (self.from..self.to).contains(&now),
-            false => (on(today) && now >= self.from) || (on(today.previous()) && now < self.to),
+        if self.from < self.to {
+            on(today) && (self.from..self.to).contains(&now)
+        } else {
+            (on(today) && now >= self.from) || (on(today.previous()) && now < self.to)
         }
     }
 }

@@ -138,9 +138,10 @@ async fn restore(
     keys: Option<&Path>,
     later_charges: &LaterCharges,
 ) -> anyhow::Result<()> {
-    let _lock = match path.exists() {
-        true => Some(DirLock::take(path, "backup restore")?),
-        false => None,
+    let _lock = if path.exists() {
+        Some(DirLock::take(path, "backup restore")?)
+    } else {
+        None
     };
     let has_head = LedgerHeadFile::in_dir(path).read()?.is_some();
     ensure!(

@@ -368,16 +368,15 @@ mod tests {
             let days = time::Duration::days(30);
             approve(&context().await, &job, &jane, days, None).await.unwrap();
             assert_eq!(context().await.consent.approvals_of(&job).count(), 1);
-            match by_command {
-                true => remove(&context().await, "jane").await.unwrap(),
-                false => {
-                    let gone = Change::RemoveSteward("jane");
+            if by_command {
+                remove(&context().await, "jane").await.unwrap()
+            } else {
+                let gone = Change::RemoveSteward("jane");
                     context()
                         .await
                         .record(&steward_event("removed", "jane", public.fingerprint()), gone)
                         .await
                         .unwrap();
-                }
             }
             register_steward(&context().await, "jane".to_owned(), public).await.unwrap();
             let after = context().await;

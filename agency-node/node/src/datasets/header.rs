@@ -62,12 +62,13 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let gone =
         hidden.map(|(name, _)| name).filter(|name| lacks(std::slice::from_ref(name)).is_some());
     let gone: Vec<String> = gone.collect();
-    let may_show = match gone.is_empty() {
-        true => String::new(),
-        false => format!(
+    let may_show = if gone.is_empty() {
+        String::new()
+    } else {
+        format!(
             ". The card hides {}: if that has another name now, the card has to hide the new one, too",
             gone.join(", ")
-        ),
+        )
     };
     Some(format!(
         "the file does not match its card: {problem}{may_show}. Correct the file, map the column, or publish another \

@@ -292,9 +292,10 @@ async fn exchange_frames(
                 tracing::warn!("{text}");
             }
         }
-        let now = match engine.needs_decisions(&frame) {
-            true => operator.refresh(engine, storage).await?,
-            false => operator.clock().now(),
+        let now = if engine.needs_decisions(&frame) {
+            operator.refresh(engine, storage).await?
+        } else {
+            operator.clock().now()
         };
         let is_step =
             matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));

@@ -46,9 +46,10 @@ pub(super) fn load(
         shared_base::tensors(format!("{sha256} {names:?} {:?}", parameters.device()), read)?;
     for ((name, ..), tensor) in wanted.iter().zip(&tensors) {
         let id = network.tensor(name)?;
-        match parameters.is_trainable(id) {
-            true => parameters.set_origin(id, tensor)?,
-            false => parameters.share(id, tensor)?,
+        if parameters.is_trainable(id) {
+            parameters.set_origin(id, tensor)?
+        } else {
+            parameters.share(id, tensor)?
         }
     }
     Ok(())

@@ -73,9 +73,10 @@ pub(super) fn attention(
             let mask = align_rank(mask, size.len())?;
             // Most masks are the same for all heads.
             let shared = mask.size().iter().take(front.len()).skip(1).all(|size| *size == 1);
-            let mask = match shared {
-                true => heads_of(&mask, 1, &mask.size()[..front.len()])?,
-                false => heads_of(&mask, heads, front)?,
+            let mask = if shared {
+                heads_of(&mask, 1, &mask.size()[..front.len()])?
+            } else {
+                heads_of(&mask, heads, front)?
             };
             Some(if step.adds_mask { mask } else { mask.f_ne(0.0)? })
         }

@@ -84,8 +84,9 @@ pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PrivateError> 
 }
 
 pub(super) fn softmax(x: &Tensor, step: &Softmax) -> Result<Tensor, PrivateError> {
-    Ok(match step.log {
-        true => x.f_log_softmax(tensor_dim(step.dim), None::<Kind>)?,
-        false => x.f_softmax(tensor_dim(step.dim), None::<Kind>)?,
+    Ok(if step.log {
+        x.f_log_softmax(tensor_dim(step.dim), None::<Kind>)?
+    } else {
+        x.f_softmax(tensor_dim(step.dim), None::<Kind>)?
     })
 }

@@ -117,9 +117,10 @@ impl ClassifierTrainer {
 
 impl Classifiers {
     fn texts(&self, rows: Rows<'_>, labels: Option<&[f32]>) -> Inputs {
-        match self.pairs {
-            true => texts::make_pair_inputs(rows, labels, self.tokens),
-            false => texts::make_inputs(rows, labels, self.tokens, self.outputs),
+        if self.pairs {
+            texts::make_pair_inputs(rows, labels, self.tokens)
+        } else {
+            texts::make_inputs(rows, labels, self.tokens, self.outputs)
         }
     }
 

@@ -189,9 +189,10 @@ impl Fused {
     /// `a * b + c`.
     #[inline(always)]
     fn apply<T: Real>(self, a: T, b: T, c: T) -> T {
-        match self.0 {
-            true => a.fused(b, c),
-            false => a * b + c,
+        if self.0 {
+            a.fused(b, c)
+        } else {
+            a * b + c
         }
     }
 }

@@ -112,9 +112,10 @@ pub fn decoder(
     let blocks = (0..blocks)
         .map(|i| Block::new(parameters, &format!("model.layers.{i}"), options))
         .collect::<Result<_, _>>()?;
-    let norm = match options.rms {
-        true => Norm::rms(parameters, "model.norm", width, options.eps)?,
-        false => Norm::layer(parameters, "model.norm", width, options.eps)?,
+    let norm = if options.rms {
+        Norm::rms(parameters, "model.norm", width, options.eps)?
+    } else {
+        Norm::layer(parameters, "model.norm", width, options.eps)?
     };
     Ok(Decoder { table, blocks, norm })
 }

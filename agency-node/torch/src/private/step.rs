@@ -105,10 +105,10 @@ fn sum_by_person(
     let parts =
         fold(dimension, persons.len(), start, |(parameters, out, person_gradient), number| {
             let rows = persons[number].clone();
-            let factor = match rows.clone().any(|row| inputs.is_bad(row)) {
-                true => None,
-                false => {
-                    person_gradient.fill(0.0);
+            let factor = if rows.clone().any(|row| inputs.is_bad(row)) {
+                None
+            } else {
+                person_gradient.fill(0.0);
                     for first in rows.clone().step_by(microbatch) {
                         let rows = first..rows.end.min(first + microbatch);
                         read_gradient(network, parameters, inputs, rows, |first, values| {
@@ -119,7 +119,6 @@ fn sum_by_person(
                         })?;
                     }
                     weighting.factor(squared_norm(person_gradient) * rounding)
-                }
             };
             match factor {
                 Some(factor) => add_row(person_gradient, factor, &mut out.sum),
@@ -167,9 +166,10 @@ pub fn plain_gradient(
     let leaves = tape.leaves();
     let loss = losses.f_sum(losses.kind())?;
     let gradients = Tensor::f_run_backward(&[loss], &leaves, false, false)?;
-    let filled = |(gradient, leaf): (Tensor, &Tensor)| match gradient.defined() {
-        true => Ok(gradient),
-        false => Ok(leaf.f_detach()?.f_zeros_like()?),
+    let filled = |(gradient, leaf): (Tensor, &Tensor)| if gradient.defined() {
+        Ok(gradient)
+    } else {
+        Ok(leaf.f_detach()?.f_zeros_like()?)
     };
     gradients.into_iter().zip(&leaves).map(filled).collect()
 }

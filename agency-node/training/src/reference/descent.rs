@@ -145,9 +145,10 @@ impl Descent {
     fn write(&self, shape: &MlpShape, parameters: &mut [f32]) {
         for (number, (layer, shape)) in self.network.layers.iter().zip(shape.layers()).enumerate() {
             let weight = &mut parameters[shape.weight.clone()];
-            match number == 0 && self.is_sparse {
-                true => self.first.write_weights(weight, shape.inputs),
-                false => layer.forward.read_transposed(weight),
+            if number == 0 && self.is_sparse {
+                self.first.write_weights(weight, shape.inputs)
+            } else {
+                layer.forward.read_transposed(weight)
             }
             layer.bias.read_row(0, &mut parameters[shape.bias.clone()]);
         }

@@ -231,9 +231,10 @@ impl Trainer for ReferenceTrainer {
         descent.run(&self.shape, batches, learning_rate, parameters)?;
         self.descent.0 = Some(descent);
         // A fold has no early exit, so the compiler can vectorise it.
-        match parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {
-            true => Ok(true),
-            false => Err(TrainerError::NonFinite),
+        if parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {
+            Ok(true)
+        } else {
+            Err(TrainerError::NonFinite)
         }
     }
 

@@ -188,9 +188,10 @@ impl Process {
             };
             let hung = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
             let status = state.connection.take().and_then(Connection::terminate);
-            let reason = match hung {
-                true => format!("gave no answer within {} s", self.program.timeout.as_secs()),
-                false => describe_failure(status, &error),
+            let reason = if hung {
+                format!("gave no answer within {} s", self.program.timeout.as_secs())
+            } else {
+                describe_failure(status, &error)
             };
             if may_retry && !hung {
                 may_retry = false;

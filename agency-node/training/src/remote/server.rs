@@ -181,9 +181,10 @@ impl Arguments {
             Method::Predict => single(trainer.predict(parameters, rows)?),
             Method::NextLogits => single(trainer.next_logits(parameters, rows)?),
             Method::WindowLosses => {
-                let all = match call.batched {
-                    true => trainer.batched_window_losses(parameters, rows)?,
-                    false => trainer.window_losses(parameters, rows)?,
+                let all = if call.batched {
+                    trainer.batched_window_losses(parameters, rows)?
+                } else {
+                    trainer.window_losses(parameters, rows)?
                 };
                 let numbers = |loss: &crate::TokenLosses| {
                     [loss.nats, loss.tokens as f64, loss.correct as f64]

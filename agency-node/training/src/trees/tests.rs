@@ -187,9 +187,10 @@ fn survival_job() -> String {
 
 /// Times for the labels of [`rows`]: those that are 1 have the event, and the earlier, the larger their number.
 fn times(labels: &[f32]) -> Vec<f32> {
-    let of = |(at, label): (usize, &f32)| match *label > 0.5 {
-        true => [0.0, 0.5, 1.0, 2.0, 6.9][at % 5],
-        false => [-0.0, -2.5, -4.0, -7.0, -30.0][at % 5],
+    let of = |(at, label): (usize, &f32)| if *label > 0.5 {
+        [0.0, 0.5, 1.0, 2.0, 6.9][at % 5]
+    } else {
+        [-0.0, -2.5, -4.0, -7.0, -30.0][at % 5]
     };
     labels.iter().enumerate().map(of).collect()
 }
@@ -252,12 +253,11 @@ fn hazards_are_learned_from_the_baseline_on() {
         let (mut before, norm) = (None, Normalisation::identity(0));
         while let Some(operation) = job.plan().next(&state) {
             let clip = operation.clip_norm();
-            let sum = match operation.operation.is_training() {
-                true => {
-                    let sum = trainer.table_sum(&state.parameters, (&table, &norm), &units, clip);
+            let sum = if operation.operation.is_training() {
+                let sum = trainer.table_sum(&state.parameters, (&table, &norm), &units, clip);
                     sum.unwrap().unwrap().sum
-                }
-                false => trainer.table_counts(&table, &units, clip).unwrap().unwrap(),
+            } else {
+                trainer.table_counts(&table, &units, clip).unwrap().unwrap()
             };
             let sum: Vec<i64> = sum.iter().map(|v| (v * operation.scale()) as i64).collect();
             state = job.apply(&state, &sum, 3).unwrap();

@@ -64,10 +64,11 @@ impl Client {
         let is_same = stored.is_some_and(|stored| {
             let expected = Study::from_toml(study_toml, stored.study.asked.clone());
             let expected = expected.map(|expected| {
-                match expected.project.is_some() && expected.agencies.is_empty() {
+                if expected.project.is_some() && expected.agencies.is_empty() {
                     // The study inherits the agencies of its project.
-                    true => Study { agencies: stored.study.agencies.clone(), ..expected },
-                    false => expected,
+Study { agencies: stored.study.agencies.clone(), ..expected }
+                } else {
+                    expected
                 }
             });
             stored.study.asked.by == self.member

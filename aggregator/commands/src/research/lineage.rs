@@ -62,11 +62,10 @@ impl LineageArgs {
                 let content = content.with_context(|| format!("reading {}", file.display()))?;
                 let hash = sha256(&content);
                 let known = origin.given.iter().any(|given| given.sha256 == hash);
-                let verdict = match known {
-                    true => "is as it was given out",
-                    false => {
-                        "is NOT among the exported files: it was changed, or predates the logging of exports"
-                    }
+                let verdict = if known {
+                    "is as it was given out"
+                } else {
+                    "is NOT among the exported files: it was changed, or predates the logging of exports"
                 };
                 println!("\n{} {verdict}", file.display());
             }

@@ -202,9 +202,10 @@ fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text>
         _ => id.clone(),
     };
     let study = |hash: &[u8; 32]| format!("{:.SHORT_HASH_DIGITS$}", hex::encode(hash));
-    let (which, next) = match keep_jobs {
-        true => ("go on", "`aggregator job cancel` ends one"),
-        false => ("have ended", "`aggregator job submit --from-job` continues from a model"),
+    let (which, next) = if keep_jobs {
+        ("go on", "`aggregator job cancel` ends one")
+    } else {
+        ("have ended", "`aggregator job submit --from-job` continues from a model")
     };
     let jobs = join_truncated(affected.jobs.iter().map(job), MAX_NAMES_PER_NOTE);
     let jobs = jobs.map(|jobs| format!("jobs that {which}: {jobs}; {next}"));

@@ -269,9 +269,10 @@ fn load_foreign_authority(
     let text_of = |path: &PathBuf| {
         let path = dir.path().join(path);
         // Reading a named pipe could block forever.
-        match std::fs::metadata(&path).is_ok_and(|about| !about.is_file()) {
-            true => Err(format!("{} is not a file", path.display())),
-            false => tributary_files::read_text(&path).map_err(|error| error.to_string()),
+        if std::fs::metadata(&path).is_ok_and(|about| !about.is_file()) {
+            Err(format!("{} is not a file", path.display()))
+        } else {
+            tributary_files::read_text(&path).map_err(|error| error.to_string())
         }
     };
     let mut read = |path: &PathBuf| match text_of(path) {

@@ -186,9 +186,10 @@ pub fn format_entry(job: &JobStatus) -> String {
         out += &format!("  project {project}");
     }
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
-    let before = match job.before.is_empty() {
-        true => String::new(),
-        false => format!("before it: {}", job.before.join(", ")),
+    let before = if job.before.is_empty() {
+        String::new()
+    } else {
+        format!("before it: {}", job.before.join(", "))
     };
     for text in [job.purpose.as_str(), why, &before].into_iter().filter(|text| !text.is_empty()) {
         out += &format!("\n{:18}{text}", "");

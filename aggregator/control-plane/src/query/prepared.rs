@@ -42,9 +42,10 @@ impl Noise {
     /// # Errors
     /// With the permitted range.
     pub fn multiplier(multiplier: f64) -> Result<Self, &'static str> {
-        match (0.1..=1e6).contains(&multiplier) {
-            true => Ok(Self::Multiplier(multiplier)),
-            false => Err("from 0.1 to 1e6, since no agency answers without noise"),
+        if (0.1..=1e6).contains(&multiplier) {
+            Ok(Self::Multiplier(multiplier))
+        } else {
+            Err("from 0.1 to 1e6, since no agency answers without noise")
         }
     }
 
@@ -53,9 +54,10 @@ impl Noise {
     /// # Errors
     /// With the permitted range.
     pub fn within(rows: f64) -> Result<Self, &'static str> {
-        match rows.is_finite() && rows > 0.0 {
-            true => Ok(Self::Within(rows)),
-            false => Err("a number of rows above 0"),
+        if rows.is_finite() && rows > 0.0 {
+            Ok(Self::Within(rows))
+        } else {
+            Err("a number of rows above 0")
         }
     }
 }

@@ -29,14 +29,11 @@ pub fn list(entries: &[Entry], words: &str, own: &[StudyStatus]) -> Vec<Section>
 
 /// Returns the advice for a search without results.
 pub fn no_results_message(words: &str) -> &'static str {
-    match words.trim().is_empty() {
-        true => {
-            "No agency offers a dataset yet. Each registers its own (`agency-node dataset add`), and they appear \
+    if words.trim().is_empty() {
+        "No agency offers a dataset yet. Each registers its own (`agency-node dataset add`), and they appear \
              here once its node is connected"
-        }
-        false => {
-            "No dataset matches all of these words. Use fewer words, or none to list all datasets"
-        }
+    } else {
+        "No dataset matches all of these words. Use fewer words, or none to list all datasets"
     }
 }
 

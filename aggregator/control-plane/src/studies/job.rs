@@ -30,14 +30,15 @@ pub async fn check_job(
     let (short, study) = (status.short_hash(), &status.study);
     let mut problems = Vec::new();
     if let Some(day) = &status.ended_on {
-        let problem = match status.is_closed() {
-            true => format!(
+        let problem = if status.is_closed() {
+            format!(
                 "study {short} was closed on {day}: ask for access again (`aggregator access request`)"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "study {short} ended on {day} with the access of {}: ask for access yourself (`aggregator access request`)",
                 status.submitter
-            ),
+            )
         };
         problems.push(OperationError::Refused(problem));
     } else if status.is_over {

@@ -219,9 +219,10 @@ impl StudyStatus {
             ("may", format!("{operations}; at most epsilon {} of each budget", study.epsilon)),
             (
                 "reads",
-                match study.columns.is_empty() {
-                    true => "the columns that each agency's card shows".to_owned(),
-                    false => study.columns.join(", "),
+                if study.columns.is_empty() {
+                    "the columns that each agency's card shows".to_owned()
+                } else {
+                    study.columns.join(", ")
                 },
             ),
             ("stands", self.summary()),

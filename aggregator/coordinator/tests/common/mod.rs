@@ -396,13 +396,14 @@ impl Federation {
                 Effect::Offer(n) => {
                     let node = &mut self.nodes[usize::from(n.0)];
                     node.online = true;
-                    self.queue.push_back(match node.refuses {
-                        true => Event::Refused(
+                    self.queue.push_back(if node.refuses {
+                        Event::Refused(
                             n,
                             Refusal::Final,
                             parse_refusal("policy-epsilon: 3, at most 2"),
-                        ),
-                        false => Event::Accepted(n),
+                        )
+                    } else {
+                        Event::Accepted(n)
                     });
                 }
                 Effect::Secagg(n, frame) => self.frame(n, &frame),

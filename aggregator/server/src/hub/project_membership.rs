@@ -64,8 +64,8 @@ impl Hub {
         let open = stored.filter(|stored| stored.closed_at.is_none());
         let project = open.map(Project::from_stored).transpose()?;
         Ok(Some(
-            match project.is_some_and(|project| project.until >= format_utc_date(unix_now())) {
-                true => ProjectBlocker::Waits(Wait {
+            if project.is_some_and(|project| project.until >= format_utc_date(unix_now())) {
+                ProjectBlocker::Waits(Wait {
                     reason: WaitReason::ProjectNotJoined {
                         agencies: out.iter().map(|name| (*name).to_owned()).collect(),
                     },
@@ -73,8 +73,9 @@ impl Hub {
                         "waiting for {} to join project {name}; `aggregator project show {name}` shows their answers",
                         out.join(", ")
                     ),
-                }),
-                false => ProjectBlocker::Over(format!("project {name} is over")),
+                })
+            } else {
+                ProjectBlocker::Over(format!("project {name} is over"))
             },
         ))
     }

@@ -42,9 +42,10 @@ impl Hub {
         }
         queue.retain(|job| job.state == JobState::Waiting);
         // Read projects after the queue, so that every queued job's project is found.
-        let (agencies, projects) = match queue.is_empty() {
-            true => Default::default(),
-            false => (self.store.agencies().await?, self.store.projects().await?),
+        let (agencies, projects) = if queue.is_empty() {
+            Default::default()
+        } else {
+            (self.store.agencies().await?, self.store.projects().await?)
         };
         let enrolled = agencies.iter().filter(|agency| agency.revoked_at.is_none());
         let keys = enrolled.map(|agency| (agency.name.as_str(), agency.signing_key)).collect();
@@ -109,12 +110,13 @@ impl Hub {
         waiting.update_presence(&self.sessions);
         let connected = |name: &str| self.sessions.contains_key(name);
         let stays_away = |name: &str| self.ledgers.is_outdated(name);
-        let blocker = match job.held {
-            true => Some(Wait {
+        let blocker = if job.held {
+            Some(Wait {
                 reason: WaitReason::Held,
                 text: "held back: `aggregator job resume` returns it to the queue".to_owned(),
-            }),
-            false => waiting.blocker(connected, stays_away, |name| keys.contains_key(name)),
+            })
+        } else {
+            waiting.blocker(connected, stays_away, |name| keys.contains_key(name))
         };
         match blocker.or(unjoined) {
             Some(reason) => (waiting.reason, waiting.ready) = (Some(reason), None),

@@ -52,9 +52,10 @@ impl Runner {
     fn finish(&mut self, complete: bool) {
         self.is_over = true;
         let metrics = &self.context.writer.metrics;
-        match self.is_question() {
-            true => metrics.query_ended(complete, self.began.elapsed()),
-            false => metrics.job_ended(complete),
+        if self.is_question() {
+            metrics.query_ended(complete, self.began.elapsed())
+        } else {
+            metrics.job_ended(complete)
         }
     }
 

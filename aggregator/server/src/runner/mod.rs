@@ -69,9 +69,10 @@ pub(crate) async fn run(
     while !job.is_over {
         job.publish_view(&view, handled, is_about_turn);
         job.clock.begin_wait();
-        let command = match job.is_leaving && job.coordinator.is_idle() {
-            true => return Ok(Exit::Stopped),
-            false => commands.recv().await,
+        let command = if job.is_leaving && job.coordinator.is_idle() {
+            return Ok(Exit::Stopped);
+        } else {
+            commands.recv().await
         };
         let Some(command) = command.filter(|c| !matches!(c, Command::Leave { at_once: true }))
         else {
@@ -175,9 +176,10 @@ impl Runner {
         let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
             return Ok(());
         };
-        let resume = match self.is_question() {
-            true => self.bridge.resume_query(&link.hello, self.coordinator.epoch()),
-            false => self.bridge.resume(&link.hello),
+        let resume = if self.is_question() {
+            self.bridge.resume_query(&link.hello, self.coordinator.epoch())
+        } else {
+            self.bridge.resume(&link.hello)
         };
         // Send the checkpoint, so that the node can verify it against those that it received earlier.
         let head = self.coordinator.checkpoint();

@@ -50,9 +50,10 @@ pub(super) async fn open(
         ResourceEstimate::from_plan(job.plan(), &job.spec().training, context.capacity.uploads);
     view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(needs.memory)));
     let mut runner = Runner::new(id, context, (coordinator, bridge));
-    match is_new {
-        true => runner.store_start(effects).await?,
-        false => runner.resume_after_restart().await?,
+    if is_new {
+        runner.store_start(effects).await?
+    } else {
+        runner.resume_after_restart().await?
     }
     Ok(Some(runner))
 }

@@ -149,9 +149,10 @@ impl Turns {
 fn ready_order(all: &[(&ScheduledJob, TurnState)], now: u64, max_pause: u64) -> Vec<usize> {
     let rank = |(i, (party, state)): (usize, &(&ScheduledJob, TurnState))| {
         let is_due = state.is_passed_over && now >= state.since + party.last_attempt.min(max_pause);
-        let rank = match party.is_question {
-            true => (1, i as u64),
-            false => (if is_due { 0 } else { 2 }, state.order),
+        let rank = if party.is_question {
+            (1, i as u64)
+        } else {
+            (if is_due { 0 } else { 2 }, state.order)
         };
         (state.turn == Turn::Waits && party.standing == Some(TurnReadiness::Ready))
             .then_some((rank, i))

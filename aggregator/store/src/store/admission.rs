@@ -50,12 +50,11 @@ impl Store {
         &self,
         expected: ExpectedFederation<'_>,
     ) -> Result<(), StoreError> {
-        let known = match self.has_table("federation").await? {
-            true => {
-                let known = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
+        let known = if self.has_table("federation").await? {
+            let known = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
                 known.fetch_optional(&self.pool).await?
-            }
-            false => None,
+        } else {
+            None
         };
         match (expected, known) {
             (ExpectedFederation::Own(_), None) => Err(StoreError::NoState(self.name())),

@@ -118,9 +118,10 @@ pub(super) async fn send_test_notifications(
     ensure!(!chosen.is_empty(), "no target has that name; there are {}", names.join(", "));
     let mut failed = Vec::new();
     for target in chosen {
-        let (notices, done) = match target.is_log_copy() {
-            true => (Vec::new(), "can be written; it receives only signed entries"),
-            false => (vec![Notification::test()], "accepted a test notification"),
+        let (notices, done) = if target.is_log_copy() {
+            (Vec::new(), "can be written; it receives only signed entries")
+        } else {
+            (vec![Notification::test()], "accepted a test notification")
         };
         let (result, report) = target.deliver(&notices, sender).await;
         let name = &target.name;

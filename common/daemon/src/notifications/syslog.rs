@@ -111,9 +111,10 @@ impl Syslog {
     ) -> Result<(), String> {
         let (host, program, process) = (host_name(), sender.program, std::process::id());
         let message = |Notification { at, kind, text, line, .. }: &Notification| {
-            let (priority, id, text) = match is_whole_log && !line.is_empty() {
-                true => (AUDIT_LOG_PRIORITY, "record", line),
-                false => (NOTIFICATION_PRIORITY, kind.as_str(), text),
+            let (priority, id, text) = if is_whole_log && !line.is_empty() {
+                (AUDIT_LOG_PRIORITY, "record", line)
+            } else {
+                (NOTIFICATION_PRIORITY, kind.as_str(), text)
             };
             match self {
                 Self::Socket(_, Some(Header::Rfc3164)) => {

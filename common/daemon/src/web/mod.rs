@@ -116,9 +116,10 @@ pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> In
 /// Returns the maximum number of concurrent connections from `address`.
 fn connection_limit(address: IpAddr) -> usize {
     // A dual-stack listener sees 127.0.0.1 as ::ffff:127.0.0.1.
-    match address.to_canonical().is_loopback() {
-        true => MAX_CONNECTIONS,
-        false => MAX_CONNECTIONS_PER_ADDRESS,
+    if address.to_canonical().is_loopback() {
+        MAX_CONNECTIONS
+    } else {
+        MAX_CONNECTIONS_PER_ADDRESS
     }
 }
 

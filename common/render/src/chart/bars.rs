@@ -27,9 +27,10 @@ pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
     let (names, figures) = (widest(name), widest(|mark| &mark.value_label).min(MAX_VALUE_WIDTH));
     // In a narrow chart, or with long names, the name and value go above the bar.
     let is_beside = canvas.width >= WIDE && names <= MAX_NAME_WIDTH;
-    let (left, right) = match is_beside {
-        true => (names + GAP, canvas.width - figures - GAP),
-        false => (1.0, canvas.width - 1.0),
+    let (left, right) = if is_beside {
+        (names + GAP, canvas.width - figures - GAP)
+    } else {
+        (1.0, canvas.width - 1.0)
     };
     let (low, high) = range(marks.iter()).unwrap_or_default();
     let values = chart.range.map_or((low.min(chart.origin), high.max(chart.origin)), padded);

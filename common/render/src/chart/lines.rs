@@ -158,9 +158,10 @@ fn draw_panel(
     let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
     // Names at the edges move inwards, by up to half their width.
     let every = ((1.5 * widest + 6.0) / spacing).ceil().max(1.0) as usize;
-    let named: Vec<(f64, String)> = match chart.has_numeric_axis {
-        true => ticks(&x, if canvas.width >= WIDE { 10 } else { 5 }),
-        false => places.iter().step_by(every).map(|(at, name)| (*at, (*name).into())).collect(),
+    let named: Vec<(f64, String)> = if chart.has_numeric_axis {
+        ticks(&x, if canvas.width >= WIDE { 10 } else { 5 })
+    } else {
+        places.iter().step_by(every).map(|(at, name)| (*at, (*name).into())).collect()
     };
     for (at, _) in &named {
         canvas.svg.line("zero", (x.at(*at), bottom), (x.at(*at), bottom + 4.0));

@@ -139,9 +139,10 @@ impl Chart {
     }
 
     fn draw(&self, canvas: &mut Canvas) {
-        match self.marks.iter().any(|mark| mark.point().is_some()) {
-            true => lines::draw(canvas, self),
-            false => bars::draw(canvas, self),
+        if self.marks.iter().any(|mark| mark.point().is_some()) {
+            lines::draw(canvas, self)
+        } else {
+            bars::draw(canvas, self)
         }
     }
 

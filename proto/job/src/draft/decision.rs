@@ -101,9 +101,10 @@ impl Question {
         self.text = printable(&self.text);
         ask(&self).filter(|index| *index < self.choices.len()).ok_or_else(|| {
             let options = self.choices.iter().map(|choice| {
-                match choice.chars().all(|letter| letter.is_ascii_alphanumeric()) {
-                    true => format!("{} {choice}", self.flag),
-                    false => format!("{} {choice:?}", self.flag),
+                if choice.chars().all(|letter| letter.is_ascii_alphanumeric()) {
+                    format!("{} {choice}", self.flag)
+                } else {
+                    format!("{} {choice:?}", self.flag)
                 }
             });
             format!("{} Say {}", self.text, options.collect::<Vec<_>>().join(" or "))

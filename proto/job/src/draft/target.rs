@@ -112,10 +112,11 @@ impl Target {
     /// Builds a binary target. The positive class is the value that means yes, or otherwise the `rarer` one.
     #[must_use]
     pub fn from_two_values(usual: &str, rarer: &str) -> Self {
-        let is_usual = match is_sas_zero(rarer) {
-            true => means_yes(usual, rarer),
-            false => YES_NO_PAIRS
-                .contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str())),
+        let is_usual = if is_sas_zero(rarer) {
+            means_yes(usual, rarer)
+        } else {
+            YES_NO_PAIRS
+                .contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str()))
         };
         let (positive, negative) = if is_usual { (usual, rarer) } else { (rarer, usual) };
         Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }

@@ -56,9 +56,10 @@ impl<'a> Counts<'a> {
     /// Returns the fraction of correct predictions.
     pub(super) fn accuracy(&self) -> f64 {
         let half = self.count() / 2;
-        let right: f64 = match self.bins.is_binary() {
-            true => self.low.iter().take(half).chain(self.high.iter().skip(half)).sum(),
-            false => self.high.iter().sum(),
+        let right: f64 = if self.bins.is_binary() {
+            self.low.iter().take(half).chain(self.high.iter().skip(half)).sum()
+        } else {
+            self.high.iter().sum()
         };
         (right / self.records).clamp(0.0, 1.0)
     }

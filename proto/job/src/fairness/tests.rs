@@ -56,9 +56,10 @@ fn counted(job: &Job, found: [f64; 2]) -> Vec<i64> {
 fn run(job: &Job, sums: &[Vec<i64>]) -> ModelState {
     let (plan, mut state, mut sums) = (job.plan(), job.initial_state(), sums.iter());
     while let Some(planned) = plan.next(&state) {
-        let sum = match planned.operation.compares_groups() {
-            true => sums.next().cloned(),
-            false => Some(vec![7_000; planned.vector_len as usize]),
+        let sum = if planned.operation.compares_groups() {
+            sums.next().cloned()
+        } else {
+            Some(vec![7_000; planned.vector_len as usize])
         };
         let Some(sum) = sum else { break };
         state = job.apply(&state, &sum, 5).unwrap();

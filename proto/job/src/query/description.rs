@@ -24,9 +24,10 @@ impl QuerySpec {
             None => "all rows".to_owned(),
         };
         let groups: Vec<String> = self.groups.iter().map(|key| self.describe_key(key)).collect();
-        let groups = match groups.is_empty() {
-            true => String::new(),
-            false => format!(", for each {}", groups.join(" and ")),
+        let groups = if groups.is_empty() {
+            String::new()
+        } else {
+            format!(", for each {}", groups.join(" and "))
         };
         let mut lines: Vec<String> = self
             .tables
@@ -143,9 +144,10 @@ impl Person {
             1 => "1 row of each person counts".to_owned(),
             records => format!("{records} rows of each person count at most"),
         };
-        let which = match version.draws_rows_of_persons() {
-            true => "drawn at random",
-            false => "at agencies with older software the first in the table",
+        let which = if version.draws_rows_of_persons() {
+            "drawn at random"
+        } else {
+            "at agencies with older software the first in the table"
         };
         format!("{rows}, {which}")
     }
@@ -203,9 +205,10 @@ impl Comparison {
 fn quoted(text: &str) -> Cow<'_, str> {
     let is_plain =
         |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-' | '.');
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => Cow::Borrowed(text),
-        false => Cow::Owned(format!("{text:?}")),
+    if !text.is_empty() && text.chars().all(is_plain) {
+        Cow::Borrowed(text)
+    } else {
+        Cow::Owned(format!("{text:?}"))
     }
 }
 

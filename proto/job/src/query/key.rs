@@ -116,9 +116,10 @@ impl Key {
                 let is_within = |(min, max): (f64, f64)| {
                     ((min / width).floor()..=(max / width).floor()).contains(&band)
                 };
-                match bounds.is_none_or(is_within) {
-                    true => Label::Number(band * times + 0.0),
-                    false => Label::Others,
+                if bounds.is_none_or(is_within) {
+                    Label::Number(band * times + 0.0)
+                } else {
+                    Label::Others
                 }
             }
         }

@@ -40,14 +40,13 @@ impl QuerySpec {
         let together = version.bounds_rows_together();
         let Some(person) = &self.person else {
             let weights = self.tables.iter().map(Tally::row_norm_squared);
-            return match together {
-                true => {
-                    let filters = self.tables.iter().map(|tally| tally.filter.as_ref());
+            return if together {
+                let filters = self.tables.iter().map(|tally| tally.filter.as_ref());
                     let tables: Vec<_> = filters.zip(weights).collect();
                     // Noise needs a scale, even if the conditions never hold.
                     overlap::max_weight(self.filter.as_ref(), &tables).max(1)
-                }
-                false => weights.fold(0, u64::saturating_add),
+            } else {
+                weights.fold(0, u64::saturating_add)
             };
         };
         let (persons, rows) = self.squared_norm_parts(person, together);

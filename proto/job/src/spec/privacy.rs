@@ -167,12 +167,13 @@ impl PrivacySpec {
             ("sampling_rate", self.sampling_rate, rate, "in (0, 1]"),
             ("delta", self.delta, delta, "in (0, 0.01)"),
         ] {
-            let problem = match value.is_nan() {
-                true => format!(
+            let problem = if value.is_nan() {
+                format!(
                     "is missing or not a number: mode {:?} needs it, {bounds}",
                     self.mode.name()
-                ),
-                false => format!("must be {bounds}"),
+                )
+            } else {
+                format!("must be {bounds}")
             };
             found.require(is_valid, &format!("privacy.{field}"), &problem);
         }

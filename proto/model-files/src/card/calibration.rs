@@ -127,11 +127,10 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         PredictionKind::Number => "the mean for every record",
         PredictionKind::Count => "the mean rate for every record",
     };
-    let noise = match loss.margin > 0.0 {
-        true => {
-            format!(" Noise moves their difference by up to {:.4} in 95 of 100 cases.", loss.margin)
-        }
-        false => String::new(),
+    let noise = if loss.margin > 0.0 {
+        format!(" Noise moves their difference by up to {:.4} in 95 of 100 cases.", loss.margin)
+    } else {
+        String::new()
     };
     let section = section.paragraph(format!(
         "The model's {} is {:.4}. A constant prediction has {:.4} ({constant}). Lower is better.{noise}",
@@ -191,12 +190,14 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
 
 /// A probability as a percentage, or an amount, with at least two or four significant digits.
 fn format_value(kind: PredictionKind, value: f64) -> String {
-    let decimals = |value: f64, digits: i32| match value.is_normal() {
-        true => (digits - 1 - value.abs().log10().floor() as i32).clamp(1, 9) as usize,
-        false => 1,
+    let decimals = |value: f64, digits: i32| if value.is_normal() {
+        (digits - 1 - value.abs().log10().floor() as i32).clamp(1, 9) as usize
+    } else {
+        1
     };
-    match kind.is_probability() {
-        true => format!("{:.*} %", decimals(100.0 * value, 2).min(4), 100.0 * value),
-        false => format!("{value:.*}", decimals(value, 4)),
+    if kind.is_probability() {
+        format!("{:.*} %", decimals(100.0 * value, 2).min(4), 100.0 * value)
+    } else {
+        format!("{value:.*}", decimals(value, 4))
     }
 }

@@ -13,9 +13,10 @@ pub(super) fn figures(
     let Some(range) = LabelRange::from_label(&spec.data.label) else { return Vec::new() };
     let scale = range.scale(&state.normalisation);
     let (column, counts) = (&spec.data.label.column, matches!(range, LabelRange::Count { .. }));
-    let [explained, loss, dispersion_name, unit] = match counts {
-        true => ["explained_deviance", MEAN_DEVIANCE, "deviance", "nats, doubled"],
-        false => ["r_squared", "mean_squared_error", "variance", "squares of the label's unit"],
+    let [explained, loss, dispersion_name, unit] = if counts {
+        ["explained_deviance", MEAN_DEVIANCE, "deviance", "nats, doubled"]
+    } else {
+        ["r_squared", "mean_squared_error", "variance", "squares of the label's unit"]
     };
     let misses = pointwise.misses.zip(simultaneous.misses);
     let both = misses

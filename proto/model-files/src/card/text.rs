@@ -103,15 +103,15 @@ impl ModelCard {
              count carries noise of {:.1} {what} (one standard deviation). Intervals hold in 95 of 100 cases.",
             quality.records, quality.measured_after, quality.noise
         );
-        let personal = match self.model.personal.is_empty() {
-            true => "",
-            false => "Each agency measured the model with the tensors that it keeps for itself.",
+        let personal = if self.model.personal.is_empty() {
+            ""
+        } else {
+            "Each agency measured the model with the tensors that it keeps for itself."
         };
-        let older = match quality.of_released {
-            true => "",
-            false => {
-                "**The released model was not measured**: the job ended after another training round."
-            }
+        let older = if quality.of_released {
+            ""
+        } else {
+            "**The released model was not measured**: the job ended after another training round."
         };
         let several = quality.readings > 1;
         let wide = |text: &str| several.then(|| text.to_owned());
@@ -124,13 +124,14 @@ impl ModelCard {
             let cells = numbers.into_iter().chain(wide(&format_range(among_all)));
             cells.chain([unit.clone(), method.clone()]).map(Text::from_markdown).collect::<Vec<_>>()
         };
-        let mut planned = match several {
-            true => format!(
+        let mut planned = if several {
+            format!(
                 "The job planned {} evaluations. The wide intervals hold for all of them at once (Bonferroni; Dunn 1961), and \
                  so for whichever was chosen.",
                 quality.readings
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         };
         if let Some((metric, amount)) = &quality.optimism {
             planned += &format!(
@@ -161,21 +162,22 @@ impl ModelCard {
                 ])
             });
         }
-        match self.model.tokens {
-            true => (&["windows", "accuracy", "bits a token", "AUC"], |m| {
+        if self.model.tokens {
+            (&["windows", "accuracy", "bits a token", "AUC"], |m| {
                 Some(vec![
                     format_optional(m.accuracy),
                     format_with_margin(&nats_to_bits(&m.log_loss)),
                     format_optional(m.auc),
                 ])
-            }),
-            false => (&["records", "accuracy", "log loss, nats", "AUC"], |m| {
+            })
+        } else {
+            (&["records", "accuracy", "log loss, nats", "AUC"], |m| {
                 Some(vec![
                     format_optional(m.accuracy),
                     format_with_margin(&m.log_loss),
                     format_optional(m.auc),
                 ])
-            }),
+            })
         }
     }
 
@@ -239,9 +241,10 @@ impl ModelCard {
             0 => String::new(),
             least => format!("; no sum of fewer than {least} of them was opened"),
         };
-        let unnamed = match silos.named.is_empty() {
-            true => "\nThe job does not let this card name them.",
-            false => "",
+        let unnamed = if silos.named.is_empty() {
+            "\nThe job does not let this card name them."
+        } else {
+            ""
         };
         let about = format!(
             "{} agencies with {} declared records together{least}.{unnamed}",

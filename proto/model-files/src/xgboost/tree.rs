@@ -197,9 +197,10 @@ impl Builder<'_> {
         let reaches = |bin: usize| {
             earlier.iter().all(|level| level.split.right[bin] == (leaf & level.bit != 0))
         };
-        let shares = match earlier.is_empty() {
-            true => *shares,
-            false => shares_of_sides(split, &self.context.shares[split.column], reaches),
+        let shares = if earlier.is_empty() {
+            *shares
+        } else {
+            shares_of_sides(split, &self.context.shares[split.column], reaches)
         };
         if shares.contains(&0.0) {
             let leaf = if shares[0] == 0.0 { leaf | bit } else { leaf };

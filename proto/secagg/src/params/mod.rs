@@ -131,9 +131,10 @@ impl Thresholds {
         min_survivors: u16,
     ) -> Result<Self, ParameterError> {
         let thresholds = Self::without_graph(n, corrupt_fraction, dropout_fraction, min_survivors)?;
-        match thresholds.u_min > n {
-            true => Err(ParameterError::Unreachable { u_min: thresholds.u_min, n }),
-            false => Ok(thresholds),
+        if thresholds.u_min > n {
+            Err(ParameterError::Unreachable { u_min: thresholds.u_min, n })
+        } else {
+            Ok(thresholds)
         }
     }
 

@@ -176,9 +176,10 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
         datasets,
         resume: first,
         manifest_version: m.manifest_version,
-        process: match m.process.is_empty() {
-            true => None,
-            false => Some(array("hello.process", &m.process)?),
+        process: if m.process.is_empty() {
+            None
+        } else {
+            Some(array("hello.process", &m.process)?)
         },
         waiting_jobs: waiting.iter().map(|job| array(field, job)).collect::<Result<_, _>>()?,
         withdrawals: {
@@ -232,9 +233,10 @@ fn parse_dataset(m: v1::Dataset) -> Result<Dataset, WireError> {
         return Err(WireError::Invalid { field, problem: "must be at least 1" });
     }
     let name = DatasetName::parse("hello.datasets.name", m.name)?;
-    let card = match m.card.is_empty() {
-        true => None,
-        false => Some(array("hello.datasets.card", &m.card)?),
+    let card = if m.card.is_empty() {
+        None
+    } else {
+        Some(array("hello.datasets.card", &m.card)?)
     };
     Ok(Dataset { name, declared_records: m.declared_records, card })
 }
@@ -249,9 +251,10 @@ fn parse_card(m: v1::Card) -> Result<Card, WireError> {
 
 fn parse_resume(m: v1::Resume) -> Result<Resume, WireError> {
     let job = array("hello.resume.job_hash", &m.job_hash)?;
-    let upload = match m.upload_context.is_empty() {
-        true => None,
-        false => Some(array("hello.resume.upload_context", &m.upload_context)?),
+    let upload = if m.upload_context.is_empty() {
+        None
+    } else {
+        Some(array("hello.resume.upload_context", &m.upload_context)?)
     };
     Ok(Resume { job, next_round: m.next_round, epoch: m.epoch, upload })
 }

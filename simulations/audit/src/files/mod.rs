@@ -114,11 +114,10 @@ pub fn add_planted(
                 seen[unit_kind][unit][part] |= moved > DETECTION_THRESHOLD;
             }
         }
-        let what = match task.protects_persons {
-            true => {
-                "largest L2 distance that a person with several rows makes, over the sensitivity"
-            }
-            false => "largest L2 distance that one row makes, over the sensitivity",
+        let what = if task.protects_persons {
+            "largest L2 distance that a person with several rows makes, over the sensitivity"
+        } else {
+            "largest L2 distance that one row makes, over the sensitivity"
         };
         let name = format!("planted.{}", task.name);
         checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), what));

@@ -181,11 +181,12 @@ fn add_round_tasks(
     persons: bool,
     tasks: &mut Vec<Task>,
 ) -> Result<(), SimulationError> {
-    let text = match persons {
-        false => JOB.to_owned(),
-        true => JOB
+    let text = if persons {
+        JOB
             .replace("mode = \"record\"", "mode = \"person\"")
-            .replace("[data]\n", "[data]\nperson_column = \"who\"\n"),
+            .replace("[data]\n", "[data]\nperson_column = \"who\"\n")
+    } else {
+        JOB.to_owned()
     };
     let spec = JobSpec::from_toml(&text).map_err(SimulationError::settings)?;
     let entry = |(at, agency): (usize, &String)| RosterEntry {

@@ -88,9 +88,10 @@ pub(crate) fn finish(
     }
     let mut decisions = Vec::new();
     for (column, values) in lists {
-        let why = match values.len() > limit {
-            true => "the job has no room for more".to_owned(),
-            false => format!("the others have fewer than {threshold}"),
+        let why = if values.len() > limit {
+            "the job has no room for more".to_owned()
+        } else {
+            format!("the others have fewer than {threshold}")
         };
         values.truncate(limit);
         values.sort();

@@ -204,14 +204,14 @@ fn check_identifier(
             {
                 suggest_person(column, threshold, plan);
             }
-            match column.values().count() >= MANY_VALUES
-                && threshold.coverage(column) < MIN_COVERAGE
-            {
-                true => Err(LeftOut::new(
+            if column.values().count() >= MANY_VALUES
+                && threshold.coverage(column) < MIN_COVERAGE {
+                Err(LeftOut::new(
                     "looks like a repeated identifier with few rows for each value",
                     false,
-                )),
-                false => Ok(()),
+                ))
+            } else {
+                Ok(())
             }
         }
         None => Ok(()),

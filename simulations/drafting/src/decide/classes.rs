@@ -73,9 +73,10 @@ pub(crate) fn target(
                 text.parse().ok().filter(|n: &f64| n.is_finite()).unwrap_or(f64::INFINITY)
             };
             let all_numbers = names.iter().all(|name| number(name).is_finite());
-            names.sort_by(|a, b| match all_numbers {
-                true => number(a).total_cmp(&number(b)),
-                false => a.cmp(b),
+            names.sort_by(|a, b| if all_numbers {
+                number(a).total_cmp(&number(b))
+            } else {
+                a.cmp(b)
             });
             Target::Classes(names.into_iter().map(str::to_owned).collect())
         }
@@ -156,9 +157,10 @@ fn without_rare<'a>(
     plan.decisions
         .push(Decision::new(Topic::Classes, name, text).with_option("--keep", name).warn_if(true));
     // The shorter list, because the length of an expression is limited.
-    plan.conditions.push(match rare.len() < common_values.len() {
-        true => format!("not {}", is_one_of(name, rare)),
-        false => is_one_of(name, common_values),
+    plan.conditions.push(if rare.len() < common_values.len() {
+        format!("not {}", is_one_of(name, rare))
+    } else {
+        is_one_of(name, common_values)
     });
     Ok(common)
 }
@@ -202,9 +204,10 @@ fn one_against_rest(
     let includes_empty = column.values().count() == positive.len();
     let rest =
         if text.eq_ignore_ascii_case(rest) { format!("not {rest}") } else { rest.to_owned() };
-    let is_positive = match includes_empty {
-        true => has_value(column),
-        false => is_one_of(name, positive.iter().copied()),
+    let is_positive = if includes_empty {
+        has_value(column)
+    } else {
+        is_one_of(name, positive.iter().copied())
     };
     plan.compute(name, format!("if({is_positive}, {}, {})", reference(name), literal(&rest)));
     let report = format!(
@@ -213,9 +216,10 @@ fn one_against_rest(
     );
     plan.decisions.push(Decision::new(Topic::Classes, name, report));
     let values =
-        column.sample.iter().map(|cell| match includes_empty || column.is_present(*cell) {
-            true => f64::from(u8::from(positive.iter().any(|value| value.code == cell.code))),
-            false => f64::NAN,
+        column.sample.iter().map(|cell| if includes_empty || column.is_present(*cell) {
+            f64::from(u8::from(positive.iter().any(|value| value.code == cell.code)))
+        } else {
+            f64::NAN
         });
     let outcomes = Outcomes { values: values.collect(), is_numeric: false };
     (Target::Pair { positive: text.clone(), negative: rest }, outcomes)

@@ -44,9 +44,10 @@ impl FollowUp {
             let in_range = format!("{} {comparison} 0", reference(&name));
             let is_limit = |text: &str| parse_limit(text).is_some_and(|number| number > 0.0);
             let limits: Vec<_> = column.values().filter(|value| is_limit(&value.text)).collect();
-            plan.conditions.push(match limits.is_empty() {
-                true => in_range,
-                false => format!("({in_range} or {})", is_one_of(&name, limits)),
+            plan.conditions.push(if limits.is_empty() {
+                in_range
+            } else {
+                format!("({in_range} or {})", is_one_of(&name, limits))
             });
             plan.report_rows(&name, problem);
         }

@@ -235,9 +235,10 @@ pub(crate) fn usable_numbers(
         let limits: Vec<_> =
             column.values().filter(|value| words::parse_limit(&value.text).is_some()).collect();
         let is_number = format!("{} * 0 == 0", reference(&name));
-        plan.conditions.push(match limits.is_empty() {
-            true => is_number,
-            false => format!("({is_number} or {})", is_one_of(&name, limits)),
+        plan.conditions.push(if limits.is_empty() {
+            is_number
+        } else {
+            format!("({is_number} or {})", is_one_of(&name, limits))
         });
         plan.report_missing(column);
     } else {

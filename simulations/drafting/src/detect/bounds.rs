@@ -160,9 +160,10 @@ pub(crate) fn rounded_outwards(min: f64, max: f64) -> (f64, f64) {
 fn round_to_digits(value: f64, size: f64, round: fn(f64) -> f64) -> f64 {
     let exponent = size.log10().floor() - 1.0;
     // Dividing by a whole power of ten gives decimals as they are written.
-    let rounded = match exponent < 0.0 {
-        true => round(value * 10f64.powf(-exponent)) / 10f64.powf(-exponent),
-        false => round(value / 10f64.powf(exponent)) * 10f64.powf(exponent),
+    let rounded = if exponent < 0.0 {
+        round(value * 10f64.powf(-exponent)) / 10f64.powf(-exponent)
+    } else {
+        round(value / 10f64.powf(exponent)) * 10f64.powf(exponent)
     };
     if rounded.is_finite() { rounded } else { value }
 }

@@ -99,9 +99,10 @@ pub(crate) fn identifier(column: &Column, is_numeric: bool) -> Option<Identifier
     }
     let is_consecutive = numbers.count as f64 >= 0.9 * (numbers.max() - numbers.min() + 1.0);
     let is_assigned = expected_ties(column) >= EXPECTED_TIES;
-    match is_consecutive || (is_assigned && numbers.rising) {
-        true => Some(Identifier::OfRows),
-        false => (is_assigned || numbers.rising).then_some(Identifier::Possible),
+    if is_consecutive || (is_assigned && numbers.rising) {
+        Some(Identifier::OfRows)
+    } else {
+        (is_assigned || numbers.rising).then_some(Identifier::Possible)
     }
 }
 

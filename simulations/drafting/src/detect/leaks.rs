@@ -51,9 +51,10 @@ impl Outcomes {
         }
         if column.is_nearly_numeric() {
             let pairs = self.paired_with(cells().map(|cell| cell.number));
-            let found = match self.is_numeric {
-                true => is_function(pairs).then_some(Leak::Derived),
-                false => separation(&pairs, column.values().count()),
+            let found = if self.is_numeric {
+                is_function(pairs).then_some(Leak::Derived)
+            } else {
+                separation(&pairs, column.values().count())
             };
             if found.is_some() {
                 return found;

@@ -344,9 +344,10 @@ impl Columns {
         let mut rng = stream(0, "profile sample", &[]);
         while let Some(row) = reader.next()? {
             // Reservoir sampling (Vitter 1985, algorithm R).
-            let slot = match rows < sample_rows {
-                true => rows,
-                false => (uniform(&mut rng) * (rows + 1) as f64) as usize,
+            let slot = if rows < sample_rows {
+                rows
+            } else {
+                (uniform(&mut rng) * (rows + 1) as f64) as usize
             };
             let person = person.map(|at| hasher.hash_one(row.cell(at).text(&mut scratch)));
             for (at, column) in all.iter_mut().enumerate() {

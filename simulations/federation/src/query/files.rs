@@ -109,11 +109,10 @@ impl Tables {
 
     /// Returns a note on the agencies that lack the table.
     pub(super) fn notes(&self) -> Vec<String> {
-        match self.without_table.is_empty() {
-            true => Vec::new(),
-            false => {
-                vec![format!("without {}, which have no such table", self.without_table.join(", "))]
-            }
+        if self.without_table.is_empty() {
+            Vec::new()
+        } else {
+            vec![format!("without {}, which have no such table", self.without_table.join(", "))]
         }
     }
 

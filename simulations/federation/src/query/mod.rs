@@ -90,20 +90,17 @@ impl QueryRequest {
     pub fn answer(&self) -> Result<QueryResult, SimulationError> {
         let PreparedQuery { spec, tables, rows, mut notes } = self.prepare(false)?;
         let agencies = tables.agencies.len();
-        let (counted, answer, cost) = match self.noise > 0.0 {
-            true => {
-                let release = release(&spec, agencies, &rows)?;
+        let (counted, answer, cost) = if self.noise > 0.0 {
+            let release = release(&spec, agencies, &rows)?;
                 let spec = spec.clone().with_person_weights(Version::NEWEST);
                 let (counted, total) = self.noisy_sum(&spec, &tables, &release)?;
                 notes.extend(spec.person.as_ref().map(|who| who.describe(Version::NEWEST)));
                 let answer = spec.answer(&total, Accuracy::from_release(&release, agencies));
                 (counted, answer, Some(Cost::from_release(&release).map_err(accounting_error)?))
-            }
-            false => {
-                let grid = Grid::finest(rows.iter().sum());
+        } else {
+            let grid = Grid::finest(rows.iter().sum());
                 let (counted, total) = self.exact_sum(&spec, &tables, grid)?;
                 (counted, spec.answer(&total, Accuracy::exact(grid)), None)
-            }
         };
         notes.extend(omission_notes(&spec, &tables, &counted));
         let answer = answer.map_err(SimulationError::settings)?;
@@ -147,9 +144,10 @@ impl QueryRequest {
         } else {
             DistinctLimits { numbers: MAX_VALUES, texts: MAX_VALUES }
         };
-        let survey = match plan_only && columns.is_empty() {
-            true => TableSurvey::default(),
-            false => tables.survey(&columns, limits, &self.files)?,
+        let survey = if plan_only && columns.is_empty() {
+            TableSurvey::default()
+        } else {
+            tables.survey(&columns, limits, &self.files)?
         };
         notes.extend(tables.agencies.iter().flat_map(|table| table.remarks.clone()));
         notes.extend(survey.remarks.clone());

@@ -32,9 +32,10 @@ impl CellCounts {
             table.select(&[column.to_owned()])?;
             let zone = table.zone();
             while table.next(&mut row)? {
-                let cell = match are_days {
-                    true => zone.cell_seconds(row.cell(0)),
-                    false => row.number(0),
+                let cell = if are_days {
+                    zone.cell_seconds(row.cell(0))
+                } else {
+                    row.number(0)
                 };
                 match cell {
                     Number::Missing => {}
@@ -85,14 +86,13 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
         else {
             continue;
         };
-        text += &match numbers > others {
-            true => format!(
+        text += &if numbers > others {
+            format!(
                 "\n  {numbers} cells of {name} are numbers and {others} are not, the first of them {cell:?} \
                  ({place}). If it marks a missing value, use --missing {cell:?}"
-            ),
-            false => {
-                format!("\n  the first cell of {name} that is not a number is {cell:?} ({place})")
-            }
+            )
+        } else {
+            format!("\n  the first cell of {name} that is not a number is {cell:?} ({place})")
         };
     }
     text

@@ -320,9 +320,10 @@ impl AgencyTable {
         person: Option<&str>,
     ) -> StrictTable<'a> {
         let changes = self.file.has_mapping_rules();
-        let table = match changes {
-            true => Box::new(self.file.apply_mapping(table).with_person_column(person)),
-            false => table,
+        let table = if changes {
+            Box::new(self.file.apply_mapping(table).with_person_column(person))
+        } else {
+            table
         };
         StrictTable::new(table, changes, person.is_some())
     }

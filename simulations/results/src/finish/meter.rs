@@ -73,9 +73,10 @@ impl<'a> ReplayEvaluator<'a> {
             round,
             test_auc: auc(self.data, measured)?,
             test_accuracy: accuracy(self.data, measured)?,
-            test_explained: match self.data.label.is_number() {
-                true => Some(explained(measured)?),
-                false => None,
+            test_explained: if self.data.label.is_number() {
+                Some(explained(measured)?)
+            } else {
+                None
             },
             test_log_loss: require_defined("loss", measured.log_loss)?,
         });

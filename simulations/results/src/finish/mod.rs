@@ -196,9 +196,10 @@ fn compute_results(
     };
     progress("measuring feature importance");
     let effects = meter.effects(task, &replayed)?;
-    let baselines = match task.with_baselines {
-        true => train_baselines(task, tables, progress)?,
-        false => Baselines::default(),
+    let baselines = if task.with_baselines {
+        train_baselines(task, tables, progress)?
+    } else {
+        Baselines::default()
     };
     progress("writing the results");
     let mut summary = summarise(task, &replayed, &meter.curve, (&last, calibration), &baselines)?;

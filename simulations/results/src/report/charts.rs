@@ -19,9 +19,10 @@ pub fn learning_curve(s: &Summary) -> Chart {
     let (min_key, max_key) = min_max(key_values());
     let (lowest, highest) =
         min_max(s.learning_curve.iter().map(|p| p.quality()).chain(key_values()));
-    let (range, how) = match s.less_is_better() {
-        true => ((lowest, highest.min(ERROR_AXIS_FACTOR * max_key)), "falls"),
-        false => ((lowest.max(min_key - AXIS_MARGIN_BELOW), highest), "rises"),
+    let (range, how) = if s.less_is_better() {
+        ((lowest, highest.min(ERROR_AXIS_FACTOR * max_key)), "falls")
+    } else {
+        ((lowest.max(min_key - AXIS_MARGIN_BELOW), highest), "rises")
     };
     let (measure, last, count) = (s.metric_name(), s.quality(), s.rounds);
     let first = s.learning_curve.first().map_or(last, |p| p.quality());

@@ -31,9 +31,10 @@ pub fn section(s: &Summary) -> Markup {
         if let Some(misses) = &m.misses {
             return vec![records, or_none(&misses.explained), format_interval(&misses.absolute)];
         }
-        match less_is_better {
-            true => vec![records, loss],
-            false => vec![records, or_none(&m.auc), or_none(&m.accuracy), loss],
+        if less_is_better {
+            vec![records, loss]
+        } else {
+            vec![records, or_none(&m.auc), or_none(&m.accuracy), loss]
         }
     };
     let row = |point: &EvaluationPoint| {

@@ -25,9 +25,10 @@ const EQUAL_LOSS: f64 = 0.01;
 /// The headline.
 pub fn headline(s: &Summary) -> String {
     let (n, private) = (s.agencies.len(), s.epsilon.is_some());
-    let promise = match private {
-        true => "with a privacy guarantee for every record",
-        false => "without differential privacy",
+    let promise = if private {
+        "with a privacy guarantee for every record"
+    } else {
+        "without differential privacy"
     };
     let plain = format!("{n} agencies trained one model together, {promise}.");
     match &s.calibration {
@@ -47,9 +48,10 @@ pub fn headline(s: &Summary) -> String {
         let (measure, loss) = (s.metric_name(), s.loss_name());
         return format!("{plain} It beats every agency alone by {measure}, but not by {loss}.");
     }
-    let end = match private {
-        true => format!(", {promise}"),
-        false => "; there is no differential privacy in this run".to_owned(),
+    let end = if private {
+        format!(", {promise}")
+    } else {
+        "; there is no differential privacy in this run".to_owned()
     };
     format!("{n} agencies trained one model together. It beats what any of them learns alone{end}.")
 }

@@ -32,9 +32,10 @@ pub fn statement_sections(statement: &PrivacyStatement) -> Vec<Section> {
 
 /// The page, as HTML. `verified` says whether every claim was recomputed just before.
 pub fn statement_page(statement: &PrivacyStatement, verified: bool) -> String {
-    let checked = match verified {
-        true => "Every claim was recomputed from the public parameters below, and holds.",
-        false => "The claims were not recomputed for this page.",
+    let checked = if verified {
+        "Every claim was recomputed from the public parameters below, and holds."
+    } else {
+        "The claims were not recomputed for this page."
     };
     let body = html! {
         header {

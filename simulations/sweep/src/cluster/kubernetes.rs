@@ -106,12 +106,11 @@ spec:
 
 /// Quotes a string as a YAML scalar.
 fn scalar(text: &str) -> Result<String, SimulationError> {
-    match text.contains(unprintable) {
-        true => {
-            Err(SimulationError::Settings(format!("{text:?}: a manifest takes no line breaks")))
-        }
+    if text.contains(unprintable) {
+        Err(SimulationError::Settings(format!("{text:?}: a manifest takes no line breaks")))
+    } else {
         // A JSON string is a valid YAML string.
-        false => Ok(json!(text).to_string()),
+Ok(json!(text).to_string())
     }
 }
 

@@ -141,9 +141,10 @@ fn name(file: &Path) -> String {
     let mut name = words.collect::<Vec<_>>().join("-");
     name.truncate(MAX_NAME_LENGTH);
     // A leading letter is valid for every scheduler.
-    match name.starts_with(|c: char| c.is_ascii_lowercase()) {
-        true => name.trim_end_matches('-').to_owned(),
-        false => format!("sweep-{name}").trim_end_matches('-').to_owned(),
+    if name.starts_with(|c: char| c.is_ascii_lowercase()) {
+        name.trim_end_matches('-').to_owned()
+    } else {
+        format!("sweep-{name}").trim_end_matches('-').to_owned()
     }
 }
 

@@ -65,9 +65,10 @@ const QUICK_ROUNDS_DIVISOR: u32 = 10;
 
 /// Returns the seeds `0..count`.
 fn first_seeds(count: u32) -> Result<Vec<u32>, String> {
-    match count <= MAX_SEEDS {
-        true => Ok((0..count).collect()),
-        false => Err(format!("seeds: {count} are too many: {MAX_SEEDS} at most")),
+    if count <= MAX_SEEDS {
+        Ok((0..count).collect())
+    } else {
+        Err(format!("seeds: {count} are too many: {MAX_SEEDS} at most"))
     }
 }
 
@@ -140,9 +141,10 @@ impl Experiment {
         if self.compare.contains(&TrainingMethod::Federated) {
             return Err("compare: \"pooled\", \"alone\" or \"cyclic\"".into());
         }
-        match self.passes.keys().any(|method| *method > TrainingMethod::Alone) {
-            true => Err("passes: \"pooled\" or \"alone\"".into()),
-            false => Ok(self),
+        if self.passes.keys().any(|method| *method > TrainingMethod::Alone) {
+            Err("passes: \"pooled\" or \"alone\"".into())
+        } else {
+            Ok(self)
         }
     }
 

@@ -98,9 +98,10 @@ impl Parser {
     }
 
     fn expect(&mut self, symbol: &'static str) -> Result<(), String> {
-        match self.accept(symbol) {
-            true => Ok(()),
-            false => Err(format!("{symbol:?} is missing {}", self.describe_position())),
+        if self.accept(symbol) {
+            Ok(())
+        } else {
+            Err(format!("{symbol:?} is missing {}", self.describe_position()))
         }
     }
 

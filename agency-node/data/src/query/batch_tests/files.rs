@@ -56,25 +56,26 @@ pub(super) fn types(dice: &mut Dice, width: usize) -> Vec<&'static str> {
 
 /// Returns one of about `values` distinct integers.
 fn whole(dice: &mut Dice, values: usize) -> i64 {
-    match dice.one_in(30) {
-        true => {
-            dice.choose(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2])
-        }
-        false => dice.below(values) as i64,
+    if dice.one_in(30) {
+        dice.choose(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2])
+    } else {
+        dice.below(values) as i64
     }
 }
 
 fn real(dice: &mut Dice, values: usize) -> f64 {
-    match dice.one_in(20) {
-        true => dice.choose(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17]),
-        false => whole(dice, values) as f64 / dice.choose(&[1.0, 10.0]),
+    if dice.one_in(20) {
+        dice.choose(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17])
+    } else {
+        whole(dice, values) as f64 / dice.choose(&[1.0, 10.0])
     }
 }
 
 fn text(dice: &mut Dice, values: usize) -> Vec<u8> {
-    match dice.one_in(2) {
-        true => dice.choose(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec(),
-        false => real(dice, values).to_string().into_bytes(),
+    if dice.one_in(2) {
+        dice.choose(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec()
+    } else {
+        real(dice, values).to_string().into_bytes()
     }
 }
 

@@ -57,13 +57,14 @@ pub fn compute_sums_in_database<R: RngCore + CryptoRng + ?Sized>(
 ) -> Result<QueryOutcome, DataError> {
     let columns = database.columns();
     let mut reader = Reader::new(&columns, mapping, spec)?;
-    let selection = match database.may_skip_rows() {
-        true => selection::for_query(
+    let selection = if database.may_skip_rows() {
+        selection::for_query(
             database,
             Reader::new(&columns, &mapping.unfiltered(), spec)?,
             spec,
-        )?,
-        false => Selection::ALL_ROWS,
+        )?
+    } else {
+        Selection::ALL_ROWS
     };
     let covers_all_rows = selection == Selection::ALL_ROWS;
     let classes = classes::column_classes(&reader, spec);

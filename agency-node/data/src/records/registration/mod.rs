@@ -196,9 +196,10 @@ fn infer_quoting(
                 "line {line} has a quotation mark outside of a quoted text. Together with a mark that another row leaves \
                  open it would hide all rows between them. It is safest to export the table again with proper quoting"
             ),
-            match has_multiline {
-                true => "quoting = \"standard\"  # accepts that risk".to_owned(),
-                false => "quoting = \"single-line\"  # if no text ever has a line break".to_owned(),
+            if has_multiline {
+                "quoting = \"standard\"  # accepts that risk".to_owned()
+            } else {
+                "quoting = \"single-line\"  # if no text ever has a line break".to_owned()
             },
         );
     } else if let (Some(escape), Some(literal)) = (quotes.backslash, quotes.literal_backslash) {

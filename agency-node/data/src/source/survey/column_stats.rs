@@ -126,18 +126,19 @@ impl ColumnStats {
     ) -> Ambiguity {
         let counts = &self.counts;
         let (points, commas) = (counts.points(), counts.commas());
-        let decimal = match commas > points + counts[Class::AmbiguousPoint]
-            || (suggests_comma && points == 0)
-        {
-            true => "decimal = \",\"  # or \".\"",
-            false => "decimal = \".\"  # or \",\"",
+        let decimal = if commas > points + counts[Class::AmbiguousPoint]
+            || (suggests_comma && points == 0) {
+            "decimal = \",\"  # or \".\""
+        } else {
+            "decimal = \".\"  # or \",\""
         };
         let date = |row: usize| {
             let count = |order| counts[Class::OrderedDate(row, order)];
             let [day, month] = DATE_ORDERS.get(row).copied().unwrap_or_default();
-            match count(Order::DayFirst) > count(Order::MonthFirst) {
-                true => format!("date = {day:?}  # or {month:?}"),
-                false => format!("date = {month:?}  # or {day:?}"),
+            if count(Order::DayFirst) > count(Order::MonthFirst) {
+                format!("date = {day:?}  # or {month:?}")
+            } else {
+                format!("date = {month:?}  # or {day:?}")
             }
         };
         let (setting, problem, line) = match unresolved {

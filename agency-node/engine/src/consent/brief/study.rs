@@ -92,9 +92,10 @@ impl StudyBrief {
             asks: study.clone(),
             aggregator,
             budget,
-            readable: match study.columns.is_empty() {
-                true => shown.map(|(name, _)| name.clone()).collect(),
-                false => study.columns.clone(),
+            readable: if study.columns.is_empty() {
+                shown.map(|(name, _)| name.clone()).collect()
+            } else {
+                study.columns.clone()
             },
             unshown: UnpublishedColumns::from_study(study, known),
             terms: known.map_or_else(Vec::new, |card| fit_by_code(&card.terms, study)),

@@ -61,9 +61,10 @@ impl ColumnCheck<'_> {
     pub(super) fn hidden_names(self) -> Vec<String> {
         let Ok(Some(card)) = self.card else { return Vec::new() };
         // Fast path: most cards hide nothing, and this runs before every round.
-        match card.columns.values().any(|column| column.hidden) {
-            true => unshown_columns(self.policy, self.spec, Some(card)).hidden,
-            false => Vec::new(),
+        if card.columns.values().any(|column| column.hidden) {
+            unshown_columns(self.policy, self.spec, Some(card)).hidden
+        } else {
+            Vec::new()
         }
     }
 
@@ -103,9 +104,10 @@ impl ColumnCheck<'_> {
     /// Returns the reason why the study's approval does not cover the job. Columns that the study lists were approved
     /// by name.
     pub(super) fn describe_uncovered(self, study: &Study) -> Option<String> {
-        match study.columns.is_empty() {
-            true => self.review_reason(),
-            false => self.describe_hidden().or_else(|| self.describe_outside_study(study)),
+        if study.columns.is_empty() {
+            self.review_reason()
+        } else {
+            self.describe_hidden().or_else(|| self.describe_outside_study(study))
         }
     }
 }

@@ -401,9 +401,10 @@ fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_doe
                 let known = Approval { hidden: Some(hidden), ..approval() };
                 let signed = known.sign(&seen.jane).unwrap();
                 seen.approve(signed);
-                match covers {
-                    true => assert!(matches!(seen.verdict(), Verdict::Granted(_))),
-                    false => assert!(seen.waits().contains("since jane approved the job")),
+                if covers {
+                    assert!(matches!(seen.verdict(), Verdict::Granted(_)))
+                } else {
+                    assert!(seen.waits().contains("since jane approved the job"))
                 }
             }
         }

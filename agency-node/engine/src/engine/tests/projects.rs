@@ -71,9 +71,10 @@ fn what_a_project_does_not_cover_is_refused_whoever_approves_it() {
         let mut scene = Scene::new();
         joined(&mut scene, &short);
         scene.federation.time.0 = day.into();
-        match is_over {
-            true => assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject),
-            false => assert_eq!(scene.answer(), JobAnswer::Accepted),
+        if is_over {
+            assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject)
+        } else {
+            assert_eq!(scene.answer(), JobAnswer::Accepted)
         }
     }
     let mut scene = Scene::new();
@@ -150,9 +151,10 @@ fn jobs_of_all_studies_take_no_more_than_their_project_may() {
         setup.policy = scene.policy();
         scene.federation.engines[0] = Engine::new(setup, with(before));
         joined(&mut scene, &Study { epsilon, ..charter() });
-        match accepted {
-            true => assert_eq!(scene.answer(), JobAnswer::Accepted),
-            false => assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject),
+        if accepted {
+            assert_eq!(scene.answer(), JobAnswer::Accepted)
+        } else {
+            assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject)
         }
         let book = scene.federation.engines[0].ledger();
         assert_eq!(book.committed_by_study("d", &project_key("cardio")), Some(taken(2)));
@@ -183,9 +185,10 @@ fn beside_a_job_of_its_project_a_job_waits_whether_the_epsilon_is_reserved_or_th
         }
         let beside = scene.answer();
         end_job(&mut scene.federation, &first);
-        match leaves {
-            true => assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject),
-            false => assert_eq!(scene.answer(), JobAnswer::Accepted),
+        if leaves {
+            assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject)
+        } else {
+            assert_eq!(scene.answer(), JobAnswer::Accepted)
         }
         beside
     });

@@ -338,9 +338,10 @@ fn three_jobs_take_no_more_than_their_study_may() {
         scene.federation.engines[0] = Engine::new(setup, book);
         let hash = name_in_job(&mut scene, &small);
         approve(&mut scene, &hash, "v1");
-        match accepted {
-            true => assert_eq!(scene.answer(), JobAnswer::Accepted),
-            false => assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy),
+        if accepted {
+            assert_eq!(scene.answer(), JobAnswer::Accepted)
+        } else {
+            assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy)
         }
     }
 }
@@ -367,9 +368,10 @@ fn a_question_beside_a_job_takes_from_what_their_study_may() {
             ask(m);
             m.spec.study = Some(hash);
         });
-        match fits {
-            true => assert_eq!(scene.answer(), JobAnswer::Accepted),
-            false => assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy),
+        if fits {
+            assert_eq!(scene.answer(), JobAnswer::Accepted)
+        } else {
+            assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy)
         }
     }
 }

@@ -65,9 +65,10 @@ fn requester_section(brief: &StudyBrief) -> Section {
 
 /// Explains the consequences of approving a project.
 fn project_section(project: &str, charter: &Study) -> Section {
-    let agencies = match charter.agencies.is_empty() {
-        true => "all that have the dataset".to_owned(),
-        false => charter.agencies.join(", "),
+    let agencies = if charter.agencies.is_empty() {
+        "all that have the dataset".to_owned()
+    } else {
+        charter.agencies.join(", ")
     };
     let facts = [
         ("name", project),

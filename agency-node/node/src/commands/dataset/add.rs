@@ -241,9 +241,10 @@ pub(super) async fn register_dataset(
     context::record_event(&storage, &event).await?;
     let account = ledger.account_name(name).unwrap_or(name);
     let status = ledger.status(name).context("the dataset has no budget")?;
-    let whose = match account == name {
-        true => "budget".to_owned(),
-        false => format!("shares the budget of {account}:"),
+    let whose = if account == name {
+        "budget".to_owned()
+    } else {
+        format!("shares the budget of {account}:")
     };
     println!(
         "{name}: {} records declared to others; {whose} epsilon {} at delta {:e} per {}, over all jobs",

@@ -134,22 +134,20 @@ fn cast_warning(query: &str) -> Option<&'static str> {
 /// Returns a warning about rows whose text is not UTF-8.
 fn encoding_warning(findings: &Findings) -> Option<String> {
     let (rows, line) = findings.non_utf8_rows?;
-    let remedy = match findings.is_dos_text {
-        true => {
-            "It appears to use an MS-DOS encoding, which is not supported: save the file as UTF-8"
-        }
-        false => {
-            "Save the file as UTF-8, or name its encoding: encoding = \"windows-1252\" under [file] of a mapping"
-        }
+    let remedy = if findings.is_dos_text {
+        "It appears to use an MS-DOS encoding, which is not supported: save the file as UTF-8"
+    } else {
+        "Save the file as UTF-8, or name its encoding: encoding = \"windows-1252\" under [file] of a mapping"
     };
-    Some(match findings.rows == Some(rows) {
-        true => format!(
+    Some(if findings.rows == Some(rows) {
+        format!(
             "EVERY row holds text that is not UTF-8: a job that reads such a column has no records. {remedy}"
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             "{rows} rows, the first at line {line}, hold text that is not UTF-8: a job that reads it leaves them out. \
              {remedy}"
-        ),
+        )
     })
 }
 

@@ -27,9 +27,10 @@ pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Res
         }
         _ => {}
     }
-    let outcome = match undo {
-        false => format!("no new job may use {name}"),
-        true => format!("new jobs may use {name} again"),
+    let outcome = if undo {
+        format!("new jobs may use {name} again")
+    } else {
+        format!("no new job may use {name}")
     };
     let at = context::now(&storage).await?.0;
     context::audit_command(&storage, "dataset retire", &outcome).await?;

@@ -116,13 +116,12 @@ impl Enrol {
         let dir = DataDir::create(&self.data_dir)?;
         check_owner(&dir, &token.member().to_string(), self.formerly.as_deref()).await?;
         // Reuse the signing key of a failed attempt, which no party has accepted yet.
-        let identity = match dir.signing_key().exists() {
-            true => dir.identity()?,
-            false => {
-                let identity = Identity::generate()?;
+        let identity = if dir.signing_key().exists() {
+            dir.identity()?
+        } else {
+            let identity = Identity::generate()?;
                 dir.save_identity(&identity)?;
                 identity
-            }
         };
         let own = match (self.own_certificate, self.own_key) {
             (Some(certificate), Some(key)) => Some(OwnTls {

@@ -51,9 +51,10 @@ impl Fairness {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let Self::Records { dir, job, by, top, json } = self;
         let report = build_report(&dir.open()?, job.as_str(), &by, top).await?;
-        match json {
-            true => println!("{}", serde_json::to_string_pretty(&report)?),
-            false => print!("{report}"),
+        if json {
+            println!("{}", serde_json::to_string_pretty(&report)?)
+        } else {
+            print!("{report}")
         }
         Ok(())
     }

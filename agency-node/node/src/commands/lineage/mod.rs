@@ -56,9 +56,10 @@ struct Registration {
 impl Lineage {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let report = report(&self.dir.open()?, self.job.as_str()).await?;
-        match self.json {
-            true => println!("{}", serde_json::to_string_pretty(&report)?),
-            false => print!("{report}"),
+        if self.json {
+            println!("{}", serde_json::to_string_pretty(&report)?)
+        } else {
+            print!("{report}")
         }
         Ok(())
     }

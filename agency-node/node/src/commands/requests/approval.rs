@@ -86,9 +86,10 @@ pub(super) async fn draft(
     end: Option<OffsetDateTime>,
 ) -> anyhow::Result<Approval> {
     ensure_dataset_available(context, hash, dataset).await?;
-    let version = match any_version {
-        true => ANY_VERSION.to_owned(),
-        false => context.version(dataset).map_err(anyhow::Error::msg)?,
+    let version = if any_version {
+        ANY_VERSION.to_owned()
+    } else {
+        context.version(dataset).map_err(anyhow::Error::msg)?
     };
     if let Some(expected_version) =
         expected_version.filter(|expected_version| *expected_version != version)
@@ -148,8 +149,8 @@ pub(super) async fn store(
     };
     let Approval { job, dataset, dataset_version, own_networks, steward, expires, .. } = approval;
     let proof = passkey.map(|passkey| Box::new(PasskeyProof { approval: signed, passkey }));
-    let event = match is_study {
-        true => Event::StudyApproved {
+    let event = if is_study {
+        Event::StudyApproved {
             study: job,
             dataset,
             dataset_version,
@@ -159,8 +160,9 @@ pub(super) async fn store(
             expires,
             by,
             proof,
-        },
-        false => Event::Approved {
+        }
+    } else {
+        Event::Approved {
             job,
             dataset,
             dataset_version,
@@ -169,7 +171,7 @@ pub(super) async fn store(
             expires,
             by,
             proof,
-        },
+        }
     };
     // Reading the dataset may have taken long enough for a refusal to arrive.
     context.ensure_no_new_refusal(hash).await?;

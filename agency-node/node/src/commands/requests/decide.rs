@@ -271,9 +271,10 @@ pub(crate) async fn withdraw_approval(
     if !continues {
         context.storage.mark_steward_asked(&hash).await?;
     }
-    let rest = match continues {
-        true => "it is still authorised and continues",
-        false => "its work stops before its next charge, until a steward approves it again",
+    let rest = if continues {
+        "it is still authorised and continues"
+    } else {
+        "its work stops before its next charge, until a steward approves it again"
     };
     Ok(format!("the approval by {steward} is revoked; {rest}"))
 }
@@ -285,9 +286,10 @@ async fn end_jobs_of(
     by: String,
 ) -> anyhow::Result<()> {
     let (study, hash) = (&of.study, of.hash.as_str());
-    let is_of_it = |spec: JobSpec| match study.charter {
-        true => spec.project == study.project && spec.dataset == study.dataset,
-        false => spec.study.as_deref() == Some(hash),
+    let is_of_it = |spec: JobSpec| if study.charter {
+        spec.project == study.project && spec.dataset == study.dataset
+    } else {
+        spec.study.as_deref() == Some(hash)
     };
     for open in context.storage.open_jobs().await? {
         let spec = Manifest::from_canonical(&open.manifest).map(|manifest| manifest.spec);

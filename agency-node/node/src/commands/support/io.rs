@@ -13,9 +13,10 @@ pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
 
 /// The text of a file with a secret, which `what` names; `-` is standard input.
 pub(crate) fn read_secret(path: &Path, what: &str) -> anyhow::Result<Zeroizing<String>> {
-    let text = match path.as_os_str() == "-" {
-        true => std::io::read_to_string(std::io::stdin()).context(format!("reading the {what}")),
-        false => std::fs::read_to_string(path).context(format!("{what} file {}", path.display())),
+    let text = if path.as_os_str() == "-" {
+        std::io::read_to_string(std::io::stdin()).context(format!("reading the {what}"))
+    } else {
+        std::fs::read_to_string(path).context(format!("{what} file {}", path.display()))
     };
     text.map(Zeroizing::new)
 }

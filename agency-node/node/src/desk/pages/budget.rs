@@ -135,9 +135,10 @@ fn jobs(
             Some(name) => Text::link(name, format!("/requests/{}", part.job)),
             None => Text::from(part.job.get(..12).unwrap_or(&part.job)),
         };
-        let (epsilon, share) = match unprotected.contains(&part.job) {
-            true => ("no bound".to_owned(), String::new()),
-            false => (format!("{:.3}", part.epsilon), format!("{:.1} %", part.share * 100.0)),
+        let (epsilon, share) = if unprotected.contains(&part.job) {
+            ("no bound".to_owned(), String::new())
+        } else {
+            (format!("{:.3}", part.epsilon), format!("{:.1} %", part.share * 100.0))
         };
         let last = part.last_charged.map(|last| last.date().to_string()).unwrap_or_default();
         let is_open = if part.is_open { "yes" } else { "no" };

@@ -42,9 +42,10 @@ impl Halt {
     /// Creates the halt for a reported ledger that is not a prefix of this one, which has `own` entries.
     fn behind(known: LedgerMark, own: u64) -> Self {
         let reported = known.entries;
-        let found = match own < reported {
-            true => format!("this one has {own}"),
-            false => format!("entry {} of this one differs", reported.saturating_sub(1)),
+        let found = if own < reported {
+            format!("this one has {own}")
+        } else {
+            format!("entry {} of this one differs", reported.saturating_sub(1))
         };
         let why = format!(
             "the aggregator has seen a budget ledger of this agency with {reported} entries, and {found}: an older \

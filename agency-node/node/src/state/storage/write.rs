@@ -98,9 +98,10 @@ impl Storage {
 
 impl Durable for Storage {
     async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
-        let mut appender = match writes.iter().any(Write::is_audit) {
-            true => Some(audit::Appender::lock(self).await?),
-            false => None,
+        let mut appender = if writes.iter().any(Write::is_audit) {
+            Some(audit::Appender::lock(self).await?)
+        } else {
+            None
         };
         let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
         for write in writes {

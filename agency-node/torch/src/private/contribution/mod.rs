@@ -52,17 +52,20 @@ pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, 
             GradientForm::Vector { values } => vectors.push(values),
         }
     }
-    let outer = match lefts.is_empty() {
-        true => None,
-        false => Some((concatenate(lefts)?, concatenate(rights)?)),
+    let outer = if lefts.is_empty() {
+        None
+    } else {
+        Some((concatenate(lefts)?, concatenate(rights)?))
     };
-    let table = match indices.is_empty() {
-        true => None,
-        false => Some(Table::new(&concatenate(indices)?, concatenate(values)?)?),
+    let table = if indices.is_empty() {
+        None
+    } else {
+        Some(Table::new(&concatenate(indices)?, concatenate(values)?)?)
     };
-    let vector = match vectors.is_empty() {
-        true => None,
-        false => Some(concatenate(vectors)?),
+    let vector = if vectors.is_empty() {
+        None
+    } else {
+        Some(concatenate(vectors)?)
     };
     match (outer, table, vector) {
         (None, None, Some(values)) => Ok(Box::new(Vector::new(&values)?)),

@@ -48,20 +48,20 @@ impl Block {
     ) -> Result<Self, PrivateError> {
         let BlockOptions { attention, hidden, gated, rms, eps } = options;
         let width = attention.width;
-        let norm = |parameters: &mut Parameters, part: &str| match rms {
-            true => Norm::rms(parameters, &format!("{name}.{part}"), width, eps),
-            false => Norm::layer(parameters, &format!("{name}.{part}"), width, eps),
+        let norm = |parameters: &mut Parameters, part: &str| if rms {
+            Norm::rms(parameters, &format!("{name}.{part}"), width, eps)
+        } else {
+            Norm::layer(parameters, &format!("{name}.{part}"), width, eps)
         };
         let first = norm(parameters, "input_layernorm")?;
         let bias = attention.bias;
         let attention = Attention::new(parameters, &format!("{name}.self_attn"), attention)?;
         let second = norm(parameters, "post_attention_layernorm")?;
-        let gate = match gated {
-            true => {
-                let name = format!("{name}.mlp.gate_proj");
+        let gate = if gated {
+            let name = format!("{name}.mlp.gate_proj");
                 Some(Linear::new(parameters, &name, width, hidden, bias)?)
-            }
-            false => None,
+        } else {
+            None
         };
         let up = Linear::new(parameters, &format!("{name}.mlp.up_proj"), width, hidden, bias)?;
         let down = Linear::new(parameters, &format!("{name}.mlp.down_proj"), hidden, width, bias)?;

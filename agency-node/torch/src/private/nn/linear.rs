@@ -40,9 +40,10 @@ impl Linear {
     ) -> Result<Self, PrivateError> {
         let init = Init::Uniform(1.0 / (inputs.max(1) as f64).sqrt());
         let weight = parameters.add(&format!("{name}.weight"), &[outputs, inputs], init)?;
-        let bias = match bias {
-            true => Some(parameters.add(&format!("{name}.bias"), &[outputs], init)?),
-            false => None,
+        let bias = if bias {
+            Some(parameters.add(&format!("{name}.bias"), &[outputs], init)?)
+        } else {
+            None
         };
         Ok(Self { weight, bias, lora: None })
     }

@@ -76,13 +76,12 @@ impl Block {
             ),
         };
         let [first, second] = norms.map(|part| norm(parameters, &named(part), network, width));
-        let head_norms = match network.head_norm {
-            true => {
-                let [query, key] = ["self_attn.q_norm", "self_attn.k_norm"]
+        let head_norms = if network.head_norm {
+            let [query, key] = ["self_attn.q_norm", "self_attn.k_norm"]
                     .map(|part| norm(parameters, &named(part), network, head_width));
                 Some([query?, key?])
-            }
-            false => None,
+        } else {
+            None
         };
         let norms = [first?, second?];
         Ok(Self { norms, attention, head_norms, output, gate, up, down })

@@ -59,9 +59,10 @@ impl PretrainedDecoder {
                 (table("model.embed_tokens.weight", vocabulary)?, None, "model.norm")
             }
         };
-        let output = match network.tied {
-            true => None,
-            false => Some(table("lm_head.weight", vocabulary)?),
+        let output = if network.tied {
+            None
+        } else {
+            Some(table("lm_head.weight", vocabulary)?)
         };
         let blocks =
             (0..network.layers).map(|i| Block::new(parameters, &network.block_name(i), network));

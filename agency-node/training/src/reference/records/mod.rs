@@ -247,9 +247,10 @@ impl<N: Network> Trainer for RecordTrainer<N> {
             network.step(&mut weights, unit, -learning_rate / batch.len().max(1) as f32);
         }
         network.write(&weights, parameters);
-        match parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {
-            true => Ok(true),
-            false => Err(TrainerError::NonFinite),
+        if parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {
+            Ok(true)
+        } else {
+            Err(TrainerError::NonFinite)
         }
     }
 

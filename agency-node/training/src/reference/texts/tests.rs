@@ -113,11 +113,10 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
         // No other test has so many heads, and so none shares the loaded base and its cache.
         model.heads = 4;
         let make = |model: &Encoder| -> Box<dyn Trainer> {
-            match is_remote {
-                true => {
-                    Box::new(crate::remote::tests::remote_text_trainer(model, CONTEXT, &assets))
-                }
-                false => text_trainer(model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap(),
+            if is_remote {
+                Box::new(crate::remote::tests::remote_text_trainer(model, CONTEXT, &assets))
+            } else {
+                text_trainer(model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap()
             }
         };
         assert_eq!(make(&model).cache_status().unwrap(), None, "no block is frozen");

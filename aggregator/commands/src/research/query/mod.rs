@@ -121,14 +121,13 @@ impl Query {
         let received = ask::run_query(&mut client, &target_option, prepared, self.again).await?;
         let QueryOutcome { answered: verified, is_stored, agency_count: all } = received;
         let job = &verified.job;
-        let end = match is_stored {
-            true => {
-                let day = verified.day();
+        let end = if is_stored {
+            let day = verified.day();
                 format!(
                     "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
                 )
-            }
-            false => format!("{job}, {:.1} s.", started.elapsed().as_secs_f64()),
+        } else {
+            format!("{job}, {:.1} s.", started.elapsed().as_secs_f64())
         };
         self.show(&verified, Some(all), &end, &entries)
     }

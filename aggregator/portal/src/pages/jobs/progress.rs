@@ -55,9 +55,10 @@ pub fn section(job: &JobStatus, figures: Option<&JobFigures>, is_question: bool)
         JobState::Failed if done == 0 => 1,
         _ => 2,
     };
-    let names = match is_question {
-        true => ["In the queue", "Agencies accept", "Secure sum", "Answer"],
-        false => ["In the queue", "Agencies accept", "Secure rounds", "Model"],
+    let names = if is_question {
+        ["In the queue", "Agencies accept", "Secure sum", "Answer"]
+    } else {
+        ["In the queue", "Agencies accept", "Secure rounds", "Model"]
     };
     let step = |at: usize| match at {
         _ if at < reached => Step::Done,

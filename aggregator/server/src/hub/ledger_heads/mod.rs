@@ -88,9 +88,10 @@ impl Hub {
         known: Option<LedgerMark>,
         frames: &mpsc::Sender<ToNode>,
     ) {
-        match send_known_head(agency, hello, known, frames) {
-            true => _ = self.ledgers.reminded.insert(agency.to_owned(), Instant::now()),
-            false => _ = self.ledgers.reminded.remove(agency),
+        if send_known_head(agency, hello, known, frames) {
+            _ = self.ledgers.reminded.insert(agency.to_owned(), Instant::now());
+        } else {
+            _ = self.ledgers.reminded.remove(agency);
         }
     }
 
@@ -99,9 +100,10 @@ impl Hub {
     pub(super) async fn record_disconnect_cause(&mut self, agency: &str) {
         let sent_at = self.ledgers.reminded.remove(agency);
         let is_away = sent_at.is_some_and(|at| at.elapsed() < MAX_DETECTION_TIME);
-        let has_changed = match is_away {
-            true => self.ledgers.away.insert(agency.to_owned()),
-            false => self.ledgers.away.remove(agency),
+        let has_changed = if is_away {
+            self.ledgers.away.insert(agency.to_owned())
+        } else {
+            self.ledgers.away.remove(agency)
         };
         if !has_changed {
             return;

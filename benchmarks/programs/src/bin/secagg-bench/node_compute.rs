@@ -89,9 +89,10 @@ fn time_steps(
     let scale = clamp as f64;
     let (mut lanes, quantise) = timed(|| {
         let integers = quantise(values, scale, clamp, rng);
-        match bits.is_narrow() {
-            true => Lanes::from(to_narrow_lanes(&integers)),
-            false => Lanes::from(to_lanes(&integers)),
+        if bits.is_narrow() {
+            Lanes::from(to_narrow_lanes(&integers))
+        } else {
+            Lanes::from(to_lanes(&integers))
         }
     });
     let ((), mask) = timed(|| match &mut lanes {

@@ -144,9 +144,10 @@ impl PrivacyProfile {
             return Bounds { low: exact / whole, high: exact / whole };
         }
         let below = self.decay * self.mu - tails.near;
-        let larger = match below >= 0.0 {
-            true => tails.density * scaled_tail(below),
-            false => exp(self.growth - self.decay * epsilon) * normal_tail(below),
+        let larger = if below >= 0.0 {
+            tails.density * scaled_tail(below)
+        } else {
+            exp(self.growth - self.decay * epsilon) * normal_tail(below)
         };
         Bounds { low: larger / whole, high: (larger + tails.discounted) / whole }
     }

@@ -161,11 +161,10 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
     let mut found = Mistakes::default();
     let binary = matches!(job.data.label.values, LabelValues::Binary { .. });
     let binary = binary && job.data.label.duration.is_none();
-    let label = match job.data.label.is_number() {
-        true => {
-            "compares positive predictions, which a numeric or count label does not have: needs a label of two values"
-        }
-        false => "needs a label of two values, and no time to an event",
+    let label = if job.data.label.is_number() {
+        "compares positive predictions, which a numeric or count label does not have: needs a label of two values"
+    } else {
+        "needs a label of two values, and no time to an event"
     };
     if let Some(fairness) = &job.fairness {
         found.require(binary, "fairness", label);

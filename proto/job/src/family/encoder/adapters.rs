@@ -125,10 +125,11 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
         }
     }
     let head = format!("{PREFIX}.classifier");
-    let (read, [weight, bias]) = match base.pairs {
+    let (read, [weight, bias]) = if base.pairs {
         // Initially, texts count as similar from a cosine of 0.4.
-        true => (1, [Initial::Constant(10.0), Initial::Constant(-4.0)]),
-        false => (width, [Initial::Constant(0.0); 2]),
+(1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
+    } else {
+        (width, [Initial::Constant(0.0); 2])
     };
     layout.push(format!("{head}.weight"), vec![logits, read], read, weight);
     layout.push(format!("{head}.bias"), vec![logits], read, bias);

@@ -13,19 +13,17 @@ impl Graph {
         let shapes = self.shapes_for(tokens)?;
         let (read, width) = (self.input_len(), data.input_width() as u64);
         let learns_others = self.target == Some(Target::Features);
-        let fits = match learns_others {
-            true => read.is_some_and(|read| read < width),
-            false => read == Some(width),
+        let fits = if learns_others {
+            read.is_some_and(|read| read < width)
+        } else {
+            read == Some(width)
         };
         if !fits {
             let read = read.map_or("too many".to_owned(), |read| read.to_string());
-            let what = match learns_others {
-                true => {
-                    "with `target = \"features\"` the remaining features are the targets, and at least one is needed"
-                }
-                false => {
-                    "a column is one number, a category one for each value, a text one for each token"
-                }
+            let what = if learns_others {
+                "with `target = \"features\"` the remaining features are the targets, and at least one is needed"
+            } else {
+                "a column is one number, a category one for each value, a text one for each token"
             };
             let problem =
                 format!("they take {read} numbers of a record, the data have {width}: {what}");
@@ -92,11 +90,10 @@ impl Graph {
         let other =
             self.inputs.iter().position(|input| (input.kind == InputKind::Token) != is_text);
         let Some(number) = other else { return Ok(()) };
-        let problem = match is_text {
-            true => format!("value {number}: a text gives tokens: kind = \"token\""),
-            false => {
-                format!("value {number}: tokens are those of a text, and there is no [data.text]")
-            }
+        let problem = if is_text {
+            format!("value {number}: a text gives tokens: kind = \"token\"")
+        } else {
+            format!("value {number}: tokens are those of a text, and there is no [data.text]")
         };
         Err(SpecError::new("model.inputs", problem))
     }

@@ -68,12 +68,11 @@ impl DecoderNetwork {
     pub(super) fn check_targets(&self, targets: &[LoraTarget]) -> Result<(), String> {
         let fused = [LoraTarget::Query, LoraTarget::Key, LoraTarget::Value];
         let named = fused.iter().filter(|target| targets.contains(target)).count();
-        match self.kind == DecoderKind::Gpt2 && (1..3).contains(&named) {
-            true => {
-                Err("query, key and value are one map of this base: name all three, or none"
+        if self.kind == DecoderKind::Gpt2 && (1..3).contains(&named) {
+            Err("query, key and value are one map of this base: name all three, or none"
                     .to_owned())
-            }
-            false => Ok(()),
+        } else {
+            Ok(())
         }
     }
 }

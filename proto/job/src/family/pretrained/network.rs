@@ -138,9 +138,10 @@ impl DecoderNetwork {
         if self.rotary_base.is_some() && !head_width.is_multiple_of(2) {
             return Err(format!("rotary positions need an even head width, not {head_width}"));
         }
-        match self.epsilon > 0.0 && self.epsilon < 1.0 {
-            true => Ok(()),
-            false => Err(format!("epsilon is {}", self.epsilon)),
+        if self.epsilon > 0.0 && self.epsilon < 1.0 {
+            Ok(())
+        } else {
+            Err(format!("epsilon is {}", self.epsilon))
         }
     }
 

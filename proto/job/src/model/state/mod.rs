@@ -274,9 +274,10 @@ impl ModelState {
         if clip_factor.is_some_and(|f| !(1e-3..=1e3).contains(&f)) {
             return Err(StateError("a clip norm out of bounds".into()));
         }
-        let (kept_sums, rest) = match rest.starts_with(group_sums::TAG) {
-            true => group_sums::decode(rest, checks).map(|(sums, rest)| (Some(sums), rest)),
-            false => Some((None, rest)),
+        let (kept_sums, rest) = if rest.starts_with(group_sums::TAG) {
+            group_sums::decode(rest, checks).map(|(sums, rest)| (Some(sums), rest))
+        } else {
+            Some((None, rest))
         }
         .ok_or_else(wrong)?;
         let evaluations = match rest {

@@ -169,9 +169,10 @@ impl DataSpec {
         };
         let name = |field: &str, text: &str| {
             short(field, text)?;
-            match text.trim() == text {
-                true => Ok(()),
-                false => Err(SpecError::new(field, format!("{text:?} has blanks around it"))),
+            if text.trim() == text {
+                Ok(())
+            } else {
+                Err(SpecError::new(field, format!("{text:?} has blanks around it")))
             }
         };
         name("data.label.column", &self.label.column)?;

@@ -78,11 +78,10 @@ impl LabelSpec {
                 return refuse(format!("{value:?} has weight {weight}: a weight must be above 0"));
             }
         }
-        match self.weights().iter().any(|weight| *weight < MIN_WEIGHT_RATIO) {
-            true => {
-                refuse("the largest weight may be 10,000 times the smallest at most".to_owned())
-            }
-            false => Ok(()),
+        if self.weights().iter().any(|weight| *weight < MIN_WEIGHT_RATIO) {
+            refuse("the largest weight may be 10,000 times the smallest at most".to_owned())
+        } else {
+            Ok(())
         }
     }
 }

@@ -229,9 +229,10 @@ fn description(query: &QuerySpec, agencies: &[String]) -> String {
     // Drop the last line, which states what leaves an agency.
     lines.pop();
     let text = printable(&lines.join(" "));
-    match text.chars().count() > MAX_DESCRIPTION_CHARS {
-        true => text.chars().take(MAX_DESCRIPTION_CHARS - 1).chain(['…']).collect(),
-        false => text,
+    if text.chars().count() > MAX_DESCRIPTION_CHARS {
+        text.chars().take(MAX_DESCRIPTION_CHARS - 1).chain(['…']).collect()
+    } else {
+        text
     }
 }
 

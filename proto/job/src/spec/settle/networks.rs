@@ -187,23 +187,23 @@ pub(super) fn widen_clip_norm(job: &mut JobSpec) {
 fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     let training = &job.training;
     let total_step = MAX_WEIGHT_NOISE * records * mu(job) * classes(job).sqrt();
-    let rounds = match job.open.rounds {
-        true => (total_step / PLANNED_RATE).clamp(ROUNDS.0, ROUNDS.1).round(),
-        false => f64::from(training.rounds.max(1)),
+    let rounds = if job.open.rounds {
+        (total_step / PLANNED_RATE).clamp(ROUNDS.0, ROUNDS.1).round()
+    } else {
+        f64::from(training.rounds.max(1))
     };
     // Momentum lengthens every step.
     let mean = total_step / rounds;
     let (decays, is_private) = (job.open.step, job.privacy.mode.is_private());
     let first = if decays { 2.0 * mean / (1.0 + FINAL_RATE_FRACTION) } else { mean };
     let momentum = if decays && !is_private { MOMENTUM } else { training.momentum };
-    let max_rate = match is_private {
-        true => MAX_RATE.0,
-        false => {
-            let (two, several) = MAX_RATE_WITH_MOMENTUM;
+    let max_rate = if is_private {
+        MAX_RATE.0
+    } else {
+        let (two, several) = MAX_RATE_WITH_MOMENTUM;
             let max_rate = if classes(job) > 2.0 { several } else { two };
             // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
             max_rate.min(MAX_RATE.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
-        }
     };
     let first = first.min(max_rate) * f64::from(1.0 - momentum);
     DefaultSettings {

@@ -61,11 +61,10 @@ impl Fairness {
                 false => "Without the data of an agency, so the estimate, this gap would change:",
             }
         );
-        let sizes = match is_ranked_only {
-            true => {
-                " By how much: of a network the last layer alone was looked at, which tells the order."
-            }
-            false => "",
+        let sizes = if is_ranked_only {
+            " By how much: of a network the last layer alone was looked at, which tells the order."
+        } else {
+            ""
         };
         let limits = format!(
             "What this cannot say: which records.{sizes} Each agency's steward can see its own: agency-node fairness \
@@ -92,11 +91,12 @@ fn build_group_table(figures: &GroupFigures) -> Table {
 
 fn build_attribution_table(attribution: &Attribution) -> Table {
     let Attribution { groups, is_ranked_only, agencies, .. } = attribution;
-    let change = |part: &AgencyPart| match is_ranked_only {
-        true => format_or_unknown(part.change.as_ref(), |change| rank_range(change, agencies)),
-        false => format_or_unknown(part.change.as_ref(), |Interval { value, low, high }| {
+    let change = |part: &AgencyPart| if is_ranked_only {
+        format_or_unknown(part.change.as_ref(), |change| rank_range(change, agencies))
+    } else {
+        format_or_unknown(part.change.as_ref(), |Interval { value, low, high }| {
             format!("{value:+.3} ({low:+.3} to {high:+.3})")
-        }),
+        })
     };
     let share = |share: &Option<Interval>| {
         format_or_unknown(share.as_ref(), |Interval { value, low, high }| {

@@ -183,9 +183,10 @@ impl AttackSection {
             Err(format!("attacks.trigger: {name:?} is not a feature of the job{meant}"))
         });
         let trigger: Vec<_> = trigger.collect::<Result<_, _>>()?;
-        match trigger.is_empty() {
-            true => Err("attacks.trigger: columns and their values, such as { x1 = 4.0 }".into()),
-            false => Ok(trigger),
+        if trigger.is_empty() {
+            Err("attacks.trigger: columns and their values, such as { x1 = 4.0 }".into())
+        } else {
+            Ok(trigger)
         }
     }
 }

@@ -74,9 +74,10 @@ impl SavedRounds {
             // Another process is already saving to this folder.
             return Ok(Self::default());
         }
-        match found == saved.key {
-            true => saved.restored = RestoredRun::read(folder)?,
-            false => saved.changed = !found.is_empty(),
+        if found == saved.key {
+            saved.restored = RestoredRun::read(folder)?;
+        } else {
+            saved.changed = !found.is_empty();
         }
         Ok(saved)
     }
@@ -147,9 +148,10 @@ impl SavedRounds {
         let since = self.last.map(|last| last.elapsed()).unwrap_or_default();
         let (min_interval, share) = self.pace;
         let is_long = since >= min_interval;
-        let is_due = match ends {
-            true => is_long || self.written.lines > 0,
-            false => is_long && since >= self.cost * share,
+        let is_due = if ends {
+            is_long || self.written.lines > 0
+        } else {
+            is_long && since >= self.cost * share
         };
         self.folder.is_some() && is_due
     }

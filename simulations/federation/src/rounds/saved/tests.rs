@@ -121,9 +121,10 @@ fn files_that_are_cut_off_or_damaged_cost_time_and_no_bits() {
     ] {
         let mut bytes = fs::read(kept.join(name)).unwrap();
         let at = (bytes.len() as f64 * place) as usize;
-        match cut {
-            true => bytes.truncate(at),
-            false => bytes[at] ^= 1,
+        if cut {
+            bytes.truncate(at)
+        } else {
+            bytes[at] ^= 1;
         }
         fs::write(kept.join(name), bytes).unwrap();
         let (evidence, _) = run(&scenario, folder.path(), &kept, &mut |_| {});

@@ -64,11 +64,12 @@ impl Faults {
     pub fn wait(&mut self, round: u32) -> Result<(), String> {
         self.waited += 1;
         let returns = |fault: &ScheduledFault| fault.stage == Stage::Down && fault.to.is_some();
-        match self.all.iter().any(returns) {
-            true => Ok(()),
-            false => Err(format!(
+        if self.all.iter().any(returns) {
+            Ok(())
+        } else {
+            Err(format!(
                 "round {round}: too few agencies take part, and no crashed agency comes back"
-            )),
+            ))
         }
     }
 

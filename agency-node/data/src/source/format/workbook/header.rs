@@ -21,9 +21,10 @@ pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
     let rows = rows.get(..SAMPLE_ROWS).unwrap_or(rows);
     let first = rows.first().ok_or(DataError::Empty)?;
     let is_one_column = rows.iter().all(|row| row.cells.len() == 1);
-    let at = match is_one_column {
-        true => Some(0),
-        false => rows.iter().take(MAX_TITLE_ROWS).position(|row| !is_title(row)),
+    let at = if is_one_column {
+        Some(0)
+    } else {
+        rows.iter().take(MAX_TITLE_ROWS).position(|row| !is_title(row))
     };
     let parts = at.and_then(|at| rows.split_at_checked(at));
     let Some((titles, [header, records @ ..])) = parts else { return Err(unclear(first)) };

@@ -756,9 +756,10 @@ fn a_request_that_found_no_room_in_the_record_is_noted_in_the_next_hour() {
         assert_eq!(scene.kinds().len(), 100);
         scene.federation.time = at("2026-01-01T01:00:00Z");
         for _ in 0..2 {
-            match is_offered_again {
-                true => drop(scene.answer()),
-                false => drop(scene.federation.reconsider(0)),
+            if is_offered_again {
+                drop(scene.answer())
+            } else {
+                drop(scene.federation.reconsider(0))
             }
         }
         assert_eq!(scene.kinds().len(), 101);

@@ -74,9 +74,10 @@ pub(super) async fn run_card_action(
     let card = DatasetCard::from_canonical(text)?;
     let (version, date) = (card.facts.version, &card.facts.date);
     let about = format!("{name}: card {version} of {date}, {}", short_hash(text));
-    match action.show {
-        true => print!("# {about}\n{}", card.to_toml()?),
-        false => println!("{about}: {}", card.title),
+    if action.show {
+        print!("# {about}\n{}", card.to_toml()?)
+    } else {
+        println!("{about}: {}", card.title)
     }
     Ok(())
 }

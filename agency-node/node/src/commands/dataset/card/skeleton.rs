@@ -63,10 +63,11 @@ pub(super) fn form(columns: Option<&[String]>) -> String {
 /// Formats a name as a TOML key.
 pub(crate) fn key(name: &str) -> String {
     let bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    match !name.is_empty() && name.chars().all(bare) {
-        true => name.to_owned(),
+    if !name.is_empty() && name.chars().all(bare) {
+        name.to_owned()
+    } else {
         // JSON's escapes are TOML's, too.
-        false => serde_json::Value::from(name).to_string(),
+serde_json::Value::from(name).to_string()
     }
 }
 

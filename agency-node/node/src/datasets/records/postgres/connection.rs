@@ -52,9 +52,10 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
         let unnamed = config.password_file.is_none() && config.password_env.is_none();
         let of_password =
             e.as_database_error().is_some_and(|e| e.code().as_deref() == Some("28P01"));
-        let hint = match unnamed && of_password {
-            true => ". The file names no password: set password_file or password_env",
-            false => "",
+        let hint = if unnamed && of_password {
+            ". The file names no password: set password_file or password_env"
+        } else {
+            ""
         };
         redacted_error("connecting", &e) + hint
     })?;

@@ -186,9 +186,10 @@ fn scaled(Factor { column, middle, half, .. }: &Factor) -> String {
     // A smaller distance adds 0 to every sum, and its square may underflow. It can occur only if the midpoint is
     // near 0.
     let least = half * 1e-30;
-    match middle.abs() < least {
-        true => format!("CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END", float(least)),
-        false => scaled,
+    if middle.abs() < least {
+        format!("CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END", float(least))
+    } else {
+        scaled
     }
 }
 

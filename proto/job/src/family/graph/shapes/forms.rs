@@ -57,9 +57,10 @@ pub(super) fn fill(step: &Fill, scope: &Scope<'_>) -> ShapeResult {
 
 pub(super) fn reshape(step: &Reshape, scope: &Scope<'_>) -> ShapeResult {
     let (from, to) = (scope.shape(step.x)?, checked_shape(&step.to)?);
-    match element_count(from) == element_count(&to) {
-        true => Ok(to),
-        false => Err(format!("{from:?} and {to:?} have different numbers of elements")),
+    if element_count(from) == element_count(&to) {
+        Ok(to)
+    } else {
+        Err(format!("{from:?} and {to:?} have different numbers of elements"))
     }
 }
 
@@ -141,9 +142,10 @@ pub(super) fn reduce(step: &Reduce, scope: &Scope<'_>) -> ShapeResult {
 pub(super) fn constant(step: &Constant) -> ShapeResult {
     check_finite("values", &step.values)?;
     let (shape, given) = (checked_shape(&step.shape)?, step.values.len() as u64);
-    match given == 1 || element_count(&shape) == Some(given) {
-        true => Ok(shape),
-        false => Err(format!("{given} numbers for {shape:?}: one for each, or one for all")),
+    if given == 1 || element_count(&shape) == Some(given) {
+        Ok(shape)
+    } else {
+        Err(format!("{given} numbers for {shape:?}: one for each, or one for all"))
     }
 }
 

@@ -28,9 +28,10 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
         return Err("`output_padding` is for transposed convolutions: leave it out".to_owned());
     }
     let groups = u64::from(step.groups);
-    let (reads, out_channels) = match step.transposed {
-        true => (Some(*first), second.checked_mul(groups)),
-        false => (second.checked_mul(groups), Some(*first)),
+    let (reads, out_channels) = if step.transposed {
+        (Some(*first), second.checked_mul(groups))
+    } else {
+        (second.checked_mul(groups), Some(*first))
     };
     let whole = |channels: u64| channels.is_multiple_of(groups);
     let fits =
@@ -49,15 +50,17 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
             output_padding: *output_padding.get(i)?,
         })
     };
-    let given = (0..sizes.len()).map(|i| match step.transposed {
-        true => along(i)?.transposed_output_size(),
-        false => along(i)?.output_size(),
+    let given = (0..sizes.len()).map(|i| if step.transposed {
+        along(i)?.transposed_output_size()
+    } else {
+        along(i)?.output_size()
     });
-    let given = given.collect::<Option<Shape>>().ok_or_else(|| match step.transposed {
-        true => format!(
+    let given = given.collect::<Option<Shape>>().ok_or_else(|| if step.transposed {
+        format!(
             "nothing is left of {x:?}: less `padding`, or an `output_padding` below `stride` or `dilation`"
-        ),
-        false => format!("windows of {kernel:?} do not fit into {x:?}: use smaller ones, or more `padding`"),
+        )
+    } else {
+        format!("windows of {kernel:?} do not fit into {x:?}: use smaller ones, or more `padding`")
     })?;
     Ok(concat_shapes(&[n, out_channels], &given))
 }
@@ -100,9 +103,10 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
         return Err("`without_padding` is for means: leave it out".to_owned());
     }
     let size = per_dimension("size", &step.size, sizes.len(), 1)?;
-    let stride = match step.stride.is_empty() {
-        true => size.clone(),
-        false => per_dimension("stride", &step.stride, sizes.len(), 1)?,
+    let stride = if step.stride.is_empty() {
+        size.clone()
+    } else {
+        per_dimension("stride", &step.stride, sizes.len(), 1)?
     };
     let padding = per_dimension("padding", &step.padding, sizes.len(), 0)?;
     if padding.iter().zip(&size).any(|(padding, size)| *padding > size / 2) {

@@ -107,9 +107,10 @@ impl OpenNoise {
             self.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
         }
         let rest = Self { fairness: self.fairness && !explains, ..self };
-        let each = match has_holdout_split(job) && !self.composes_sequentially {
-            true => rest.held_out_budget(job, budget),
-            false => COMPETING_SHARE * budget,
+        let each = if has_holdout_split(job) && !self.composes_sequentially {
+            rest.held_out_budget(job, budget)
+        } else {
+            COMPETING_SHARE * budget
         };
         rest.set_evaluation(job, noise_for(evaluation_attempts(job), each, 3));
         rest.set_fairness(job, noise_for(attempts, each, 3));

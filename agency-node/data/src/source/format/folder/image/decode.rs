@@ -92,8 +92,9 @@ fn jpeg(bytes: &[u8]) -> Result<Pixels, &'static str> {
     check_size(width, height, channels)?;
     decoder.set_options(options.jpeg_set_out_colorspace(colours));
     let values = decoder.decode().map_err(|_| BROKEN)?;
-    match values.len() == width * height * channels {
-        true => Ok(Pixels { width, height, channels, values }),
-        false => Err(BROKEN),
+    if values.len() == width * height * channels {
+        Ok(Pixels { width, height, channels, values })
+    } else {
+        Err(BROKEN)
     }
 }

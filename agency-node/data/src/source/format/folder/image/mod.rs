@@ -58,9 +58,10 @@ impl Shape {
         let image = decode(bytes)?;
         let image = if self.channels == 1 { image.into_grey() } else { image.into_rgb() };
         let (width, height) = (self.width as usize, self.height as usize);
-        Ok(match (image.width, image.height) == (width, height) {
-            true => image.values,
-            false => resize(&image, width, height).values,
+        Ok(if (image.width, image.height) == (width, height) {
+            image.values
+        } else {
+            resize(&image, width, height).values
         })
     }
 }
