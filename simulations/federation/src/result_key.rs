@@ -4,6 +4,12 @@ use tributary_job::{JobSpec, json};
 
 use crate::error::SimulationError;
 
+/// The version in the keys of cached results and simulation checkpoints.
+///
+/// It is independent of the release number, so stored results survive an upgrade. Releases 0.1.0 to 0.3.0 all wrote this
+/// value. Change it only to invalidate every stored result.
+pub const KEY_VERSION: &str = "0.1.0";
+
 /// Hash of a job and of everything else that a result depends on.
 pub fn key(domain: &str, job: &JobSpec, others: &[&[u8]]) -> Result<String, SimulationError> {
     let job = json::job_to_string(job).map_err(SimulationError::settings)?;

@@ -342,7 +342,7 @@ fn a_language_model_that_was_kept_is_not_trained_again() {
     let only = vec!["federated".to_owned()];
     let options = language::Options { data, out: out.clone(), seeds: 1, only, quick: false };
     let table = language::run(&options, TrainerKind::Reference, &|_| ()).map_err(|e| e.to_string());
-    if env!("CARGO_PKG_VERSION") != "0.1.0" || table.as_ref().is_err_and(|e| e.contains("Python")) {
+    if table.as_ref().is_err_and(|e| e.contains("Python")) {
         println!("skipped: {table:?}");
         return;
     }

@@ -186,8 +186,8 @@ fn from_raw_files_to_table_and_plot() {
         let svg = std::fs::read_to_string(out.join(format!("utility-{problem}.svg"))).unwrap();
         assert!(svg.starts_with("<svg xmlns") && svg.contains("record-local"), "{svg}");
     }
-    // What earlier programs have kept is found by the same keys, which hold the version.
-    for (cell, key) in KEPT.iter().filter(|_| env!("CARGO_PKG_VERSION") == "0.1.0") {
+    // What earlier programs have kept is found by the same keys.
+    for (cell, key) in KEPT {
         let found = json(&out.join(format!("cells/{cell}.json")));
         assert!(found["key"].as_str().unwrap().starts_with(key), "{cell}: {}", found["key"]);
     }

@@ -87,7 +87,7 @@ impl Runner<'_> {
             let name = format!("{}-{}", cell.label, cell.seed);
             let what = format!("{name}{suffix}");
             let parts =
-                [what.as_str(), self.trainer.name(), env!("CARGO_PKG_VERSION")].map(str::as_bytes);
+                [what.as_str(), self.trainer.name(), result_key::KEY_VERSION].map(str::as_bytes);
             let parts: Vec<&[u8]> =
                 parts.into_iter().chain(tables.iter().map(Vec::as_slice)).collect();
             if let Some(run) =

@@ -62,8 +62,7 @@ impl<'a> Runner<'a> {
             (what, None, contest) => format!("{sweep} {what:?} {contest:?}"),
         };
         let tables = one.source.digest(self.written.root())?;
-        let mut parts =
-            vec![tables.as_str(), &name, self.trainer.name(), env!("CARGO_PKG_VERSION")];
+        let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];
         // Whether sums are masked changes no bit of them.
         let mut usual = conditions.clone();
         (usual.participation, usual.defence) = Default::default();

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use toml::{Table, Value};
+use tributary_federation::result_key;
 use tributary_job::spec::DataSpec;
 use tributary_settings::LINE_FIELD;
 
@@ -78,7 +79,7 @@ impl<'a> Sources<'a> {
         // Tables that agencies' readers do not take as they are have copies.
         let copied = |own: &OwnTables| !own.are_plain(&read.job);
         let drawn = drawn || matches!(&read.source, DataSource::Folder(own) if copied(own));
-        let mut parts = vec![env!("CARGO_PKG_VERSION").to_owned(), text.clone()];
+        let mut parts = vec![result_key::KEY_VERSION.to_owned(), text.clone()];
         let job = serde_json::to_string(&(&read.job.agencies, &read.job.data));
         parts.push(job.map_err(SimulationError::settings)?);
         if drawn {

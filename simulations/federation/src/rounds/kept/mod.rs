@@ -179,7 +179,7 @@ fn key(setup: &Setup<'_>) -> Result<String, SimulationError> {
     let Setup { job, data, declared, trainer, seed, conditions } = setup;
     let others = format!("{declared:?} {seed} {conditions:?} {}", trainers::computed_with());
     let tables = digest(data, &job.agencies)?;
-    let parts = [&tables, trainer.name(), &others, env!("CARGO_PKG_VERSION")];
+    let parts = [&tables, trainer.name(), &others, result_key::KEY_VERSION];
     result_key::key("tributary/rounds/v1", job, &parts.map(str::as_bytes))
 }
 
