@@ -9,6 +9,7 @@ mod chaos;
 mod check;
 mod check_hf;
 mod demo;
+mod docs;
 mod package;
 mod setup;
 mod support;
@@ -50,6 +51,8 @@ enum Task {
     Bench(bench::BenchArgs),
     /// Make what others install: a Python wheel, and Debian packages of the node and the aggregator.
     Package(package::PackageArgs),
+    /// Build the documentation site in target/site and check its links.
+    Docs(docs::DocsArgs),
     /// Set up, then run format, lints, build, every test and the documentation build.
     Test(check::TestArgs),
     /// Hold released models and base checkpoints against Hugging Face's transformers (some gigabytes).
@@ -102,6 +105,7 @@ fn perform(cli: Cli) -> anyhow::Result<()> {
         Task::Chaos(args) => chaos::run(&repo, &args),
         Task::Bench(args) => bench::run(&repo, &args),
         Task::Package(args) => package::run(&repo, &args),
+        Task::Docs(args) => docs::run(&repo, &args),
         Task::Test(args) => check::run(&repo, &args),
         Task::CheckHf => check_hf::run(&repo),
     }

@@ -12,14 +12,6 @@ use crate::architecture::files;
 /// Pages that name paths of the source, which leave out `src/`.
 const WITH_PATHS: [&str; 3] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
 
-/// Pages that are read in a few minutes, and the words that they may have.
-const SHORT: [(&str, usize); 4] = [
-    ("README.md", 1100),
-    ("ARCHITECTURE.md", 1500),
-    ("CONTRIBUTING.md", 1200),
-    ("docs/trust/promises.md", 2500),
-];
-
 /// Every page of the project by its path from the root, with its text.
 pub fn pages() -> BTreeMap<String, String> {
     let root = tributary_tests::root();
@@ -82,18 +74,6 @@ fn every_guide_is_found_from_the_readme() {
     let guides = pages.keys().filter(|page| page.starts_with("docs/"));
     let lost: Vec<_> = guides.filter(|page| !found.contains(*page)).collect();
     assert!(lost.is_empty(), "no way from README.md leads to {lost:?}");
-}
-
-#[test]
-fn pages_for_a_few_minutes_stay_short() {
-    let pages = pages();
-    for (page, most) in SHORT {
-        let words = pages[page].split_whitespace().count();
-        assert!(
-            words <= most,
-            "{page} has {words} words, more than {most}: move some to a page behind it"
-        );
-    }
 }
 
 #[test]

@@ -16,6 +16,7 @@ use clap::Args;
 
 use self::changes::Changes;
 use self::selection::{Selection, Workspace};
+use crate::docs::SiteTools;
 use crate::setup::{self, Plan};
 use crate::support::command::{build, capture, cargo, describe};
 use crate::support::interrupt;
@@ -60,7 +61,10 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     // Only tests need what is installed, and installing mostly waits.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
-        for mut step in python::steps(repo)?.into_iter().chain(before(repo, args.no_torch)) {
+        let site = if args.quick { Vec::new() } else { site_steps(repo)? };
+        for mut step in
+            python::steps(repo)?.into_iter().chain(site).chain(before(repo, args.no_torch))
+        {
             took.push((step.title, timed(&mut step)?));
         }
         let (start, mut command) = (Instant::now(), all_programs(repo, args.no_torch));
@@ -137,6 +141,14 @@ fn workspace(repo: &Repo, no_torch: bool, before: &[&str], after: &[&str]) -> Co
         &["--workspace", "--locked"]
     };
     cargo(repo, [before, scope, after].concat())
+}
+
+fn site_steps(repo: &Repo) -> Result<Vec<Step>> {
+    let tools = SiteTools::install(repo)?;
+    Ok(vec![
+        Step { title: "documentation site", command: tools.build_command() },
+        Step { title: "documentation site tests", command: tools.test_command() },
+    ])
 }
 
 fn before(repo: &Repo, no_torch: bool) -> Vec<Step> {

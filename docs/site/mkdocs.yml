@@ -1,0 +1,71 @@
+# The documentation site. Build it with `cargo xtask docs`.
+site_name: Tributary
+site_description: Cross-silo federated learning with secure aggregation and differential privacy
+# hooks.py adds the Markdown pages, each under its path in the repository.
+docs_dir: assets
+site_dir: ../../target/site
+hooks: [hooks.py]
+use_directory_urls: false
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+extra:
+  generator: false
+  # A page belongs to the first pattern that matches it; `*` also matches `/`. A page that matches none is an error.
+  # The pages of one pattern appear in the order in which the section's first page links to them.
+  sections:
+    Get started: [README.md, docs/tutorial.md, docs/how-it-works.md]
+    Researchers: [docs/researchers/README.md, docs/researchers/*]
+    Agencies: [docs/agency-it.md, docs/agency/*]
+    Central team: [docs/central-team.md, docs/central/*]
+    Operators: [docs/operations.md, docs/kubernetes.md, docs/notices.md]
+    Security reviewers: [docs/trust/promises.md, docs/trust/*, proto/secagg/PROTOCOL.md]
+    Reference: [docs/reference/commands.md, docs/reference/settings/README.md, docs/reference/settings/*, docs/reference/*, CHANGELOG.md]
+    Developers: [ARCHITECTURE.md, CONTRIBUTING.md, docs/developers/*, benchmarks/*, tests/*]
+  # Markdown files that are test data.
+  not_pages: ["*/tests/*"]
+  # The packages whose exported names form the Python API reference.
+  python_packages: [tributary, tributary.federation]
+
+theme:
+  name: material
+  # Web fonts would be loaded from another host.
+  font: false
+  features: [navigation.tabs, navigation.footer, search.highlight, content.code.copy]
+  palette:
+    primary: blue grey
+extra_css: [site.css]
+
+markdown_extensions:
+  - sane_lists
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      # Accepts words after the language, such as the `build` that marks a block for the tests.
+      relaxed_headers: true
+  - toc:
+      permalink: true
+      toc_depth: 3
+      # The same anchors as on GitHub and GitLab.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [../../python/src]
+          options:
+            allow_inspection: false
+            filters: ["!^_"]
+            heading_level: 3
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            separate_signature: true
+            show_root_full_path: false
+            show_root_heading: true
+            show_source: false
