@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 /// What `--version` says after the program's name.
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
-        let ours = env!("CARGO_PKG_VERSION");
+        let ours = tributary_process::version::text();
         module().map_or_else(|| ours.to_owned(), |module| format!("{ours} ({module}, FIPS mode)"))
     });
     &VERSION

@@ -10,6 +10,7 @@ pub mod hints;
 mod memory;
 pub mod prompt;
 pub mod shell;
+pub mod version;
 
 pub use account::operator;
 #[cfg(unix)]

@@ -48,6 +48,7 @@ const ONLY: &[(&str, &[&str], &str)] = &[
         "a released model is read where nothing else is installed",
     ),
     ("tributary-files", &[], "what is in a file must not decide how it is written"),
+    ("tributary-commit", &[], "it runs inside the compiler and needs only git"),
     ("tributary-proxy", &[], "the proxy variables mean the same to every client"),
     (
         "tributary-hub-client",
@@ -100,7 +101,7 @@ const ONLY: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-torch",
-        &["tributary-training", "tributary-data", "tributary-job"],
+        &["tributary-commit", "tributary-training", "tributary-data", "tributary-job"],
         "libtorch is behind one trait, in a program that has no way to anybody",
     ),
     (

@@ -39,7 +39,7 @@ SIMULATE_LOG=info shows what nodes and coordinator say (debug: everything).";
 
 /// Runs whole federations in one process, and checks and reports on runs, real or simulated.
 #[derive(Debug, Parser)]
-#[command(name = "simulate", version, after_help = EXIT_CODES)]
+#[command(name = "simulate", version = tributary_process::version::text(), after_help = EXIT_CODES)]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
