@@ -21,8 +21,10 @@ pub fn commit(_input: TokenStream) -> TokenStream {
     let head = run_git(&root, &["rev-parse", "HEAD"]);
     let hash = abbreviate_hash(ARCHIVED_COMMIT).or_else(|| abbreviate_hash(head.as_deref()?));
     let hash = hash.unwrap_or("unknown");
+    let is_overridden = std::env::var("TRIBUTARY_COMMIT").is_ok_and(|hash| !hash.is_empty());
+    let head_files = if is_overridden { Vec::new() } else { find_head_files(&root) };
     // Cargo recompiles a crate when a file that it includes changes. Unused constants do not reach the executable.
-    let includes: Vec<String> = find_head_files(&root)
+    let includes: Vec<String> = head_files
         .iter()
         .filter_map(|file| file.to_str())
         .map(|file| format!("const _: &[u8] = include_bytes!({file:?});"))
