@@ -6,6 +6,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    tributary_process::version::set_commit(tributary_commit::commit!());
     let first = std::env::args_os().nth(1);
     let others = std::env::args_os().skip(1).collect();
     match first.as_ref().and_then(|first| first.to_str()) {

@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    tributary_process::version::set_commit(tributary_commit::commit!());
     tributary_cli::run(std::env::args_os().collect())
 }

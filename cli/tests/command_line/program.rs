@@ -48,6 +48,17 @@ fn folder_with_tables() -> tempfile::TempDir {
 }
 
 #[test]
+fn every_program_prints_its_release_and_commit() {
+    let here = Path::new(".");
+    let version = concat!(env!("CARGO_PKG_VERSION"), " (commit ");
+    expect(here, "--version", 0, &[version]);
+    for line in ["--version", "agency-node --version", "aggregator --version"] {
+        let (code, output) = call(SIMULATE, here, line);
+        assert!(code == 0 && output.contains(version), "{line}: {output}");
+    }
+}
+
+#[test]
 fn help_and_version_name_tributary() {
     let here = Path::new(".");
     let help = expect(here, "--help", 0, &["Usage: tributary <COMMAND>", "Operate a federation:"]);

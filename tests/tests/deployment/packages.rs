@@ -80,7 +80,8 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     let bin = home.join("bin");
     for program in ["tributary", "agency-node", "aggregator", "simulate"] {
         let said = run(bin.join(program), &["--version".as_ref()]).ok();
-        assert_eq!(said.trim(), format!("{program} {}", env!("CARGO_PKG_VERSION")));
+        let prefix = format!("{program} {} (commit ", env!("CARGO_PKG_VERSION"));
+        assert!(said.starts_with(&prefix), "{said}");
     }
 
     let size = |program: &str| fs::metadata(bin.join(program)).unwrap().len();

@@ -64,7 +64,10 @@ fn main() -> ExitCode {
 
 fn told(argument: &str) -> ExitCode {
     match argument {
-        "--version" | "-V" => println!("tributary-trainer {}", env!("CARGO_PKG_VERSION")),
+        "--version" | "-V" => {
+            let commit = tributary_commit::commit!();
+            println!("tributary-trainer {} (commit {commit})", env!("CARGO_PKG_VERSION"));
+        }
         "--help" | "-h" => println!(
             "Trains models that need libtorch. agency-node and simulate start this program by themselves.\n\n\
              Options:\n  -h, --help     Print help\n  -V, --version  Print version"
