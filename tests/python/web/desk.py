@@ -194,6 +194,11 @@ def walk(browser, inspector):
         "team@example.gov",
         "an operator of the aggregator",
     )
+    assert "rows now" not in jane.said()
+    jane.follow("unlock the checks")
+    jane.use_passkey("Unlock with your passkey", "The checks are unlocked")
+    jane.follow("Continue")
+    jane.reads("rows now")
     jane.press("Approve")
     jane.page.wait_for_load_state()
     jane.tools.send(
@@ -258,7 +263,11 @@ def main():
         inspector = Inspector(browser, DESK)
         walk(browser, inspector)
         browser.close()
-    with_script = ("Your passkey - ", "Confirm your approval - ")
+    with_script = (
+        "Your passkey - ",
+        "Confirm your approval - ",
+        "Unlock the checks - ",
+    )
     wrong = [
         line
         for line in inspector.wrong

@@ -18,7 +18,7 @@ use crate::commands::support::context::read_clock;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
 use crate::desk::service::ceremony::Purpose;
-use crate::desk::service::passkey;
+use crate::desk::service::{passkey, unlock};
 use crate::state::storage::{DatasetRow, Storage};
 
 /// Lines of the text that are seen at once.
@@ -46,6 +46,7 @@ pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
             Some(card) => card.to_toml().map_err(anyhow::Error::from),
             None => form(&row),
         };
+        let locked = locked_notice(&here, &name).await?;
         let main = html! {
             section {
                 h2 { "What others see" }
@@ -56,6 +57,7 @@ pub async fn page(Extension(here): Here, Path(name): Path<String>) -> Answer {
             }
             section {
                 h2 { @if card.is_some() { "Change it" } @else { "Write one" } }
+                (locked.unwrap_or_default())
                 @match &text {
                     Ok(text) => { (text_to_look_at(&here, &name, text)) },
                     Err(problem) => { p.problem { "The table cannot be read now: " (format!("{problem:#}")) } },
@@ -113,6 +115,11 @@ async fn apply(here: &Visit, name: &str, change: &Change, needs_passkey: bool) -
     }
     // Browsers end lines as old terminals did.
     let text = change.text.replace("\r\n", "\n");
+    if let Some(notice) = locked_notice(here, name).await? {
+        let main = html! { (notice) (text_to_look_at(here, name, &text)) };
+        let page = PageContent::new(format!("Card of {name}: nothing was published"), main);
+        return Ok(PageContent { status: StatusCode::FORBIDDEN, ..page });
+    }
     let facts = facts(&here.desk.dir, &storage, &row, &now).await.map_err(refused)?;
     let Draft { card, warnings } = match draft(&text, facts, &row) {
         Ok(draft) => draft,
@@ -163,6 +170,14 @@ async fn confirmation(
         ),
         Err(page) => Ok(page.main),
     }
+}
+
+/// Why a signed-in steward cannot preview a card, which reads the records. The desk of a link works without a policy.
+async fn locked_notice(here: &Visit, name: &str) -> Result<Option<Markup>, PageContent> {
+    if here.steward.is_none() {
+        return Ok(None);
+    }
+    Ok(unlock::obstacle(here, &here.context().await?, name, &address(name)))
 }
 
 async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageContent> {

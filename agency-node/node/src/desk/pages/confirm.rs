@@ -10,6 +10,7 @@ use crate::commands::support::context::note;
 use crate::desk::gate::refused;
 use crate::desk::service::ceremony::Purpose;
 use crate::desk::service::passkey::{self, Reply, unconfirmed};
+use crate::desk::service::unlock;
 use crate::state::audit::Event;
 
 /// The page after the answer.
@@ -20,6 +21,7 @@ pub async fn confirm(Extension(here): Here, Form(reply): Form<Reply>) -> Answer 
         let purpose = purpose.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
         match purpose.ok_or_else(|| unconfirmed("This step has expired or was answered before"))? {
             Purpose::Creation => passkey::created(&here, &challenge, &reply).await,
+            Purpose::Unlock { next } => unlock::finish(&here, &challenge, &reply, &next).await,
             Purpose::Approval { statement, last_refusal } => {
                 let signed = statement.with_assertion(reply.signed_data()?, reply.signature);
                 decision::submit(&here, (&statement.job, &last_refusal), signed.map_err(refused)?)

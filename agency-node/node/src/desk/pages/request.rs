@@ -17,6 +17,7 @@ use crate::consent::brief::Brief;
 use crate::consent::studies::terms_of;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::service::unlock;
 
 /// The page.
 pub async fn page(Extension(here): Here, Path(hash): Path<String>) -> Answer {
@@ -52,7 +53,12 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
     };
     let request = context.request(hash).await.map_err(unknown)?;
     let asked = context.read(&request).map_err(refused)?;
-    let Look { rows, warnings } = look(context, &asked);
+    let address = format!("/requests/{}", request.job);
+    let locked = unlock::obstacle(here, context, &asked.spec().dataset, &address);
+    let Look { rows, warnings } = match locked {
+        Some(_) => Look { rows: None, warnings: Vec::new() },
+        None => look(context, &asked),
+    };
     let (brief, state) = (context.brief_with(&asked, rows), state_of(context, &request));
     let refusal = context.consent.refusal(&request.job);
     let by_policy = brief.policy.as_ref().map(|why| format!("the policy refuses the job: {why}"));
@@ -66,6 +72,7 @@ async fn of_job(here: &Visit, context: &CommandContext, hash: &str) -> Answer {
     let main = html! {
         p.lead { (brief.purpose) }
         (stands(&state, &warnings))
+        (locked.unwrap_or_default())
         @for section in briefs::job(&brief) { (section) }
         (terms)
         (decision::section(here, context, &subject))

@@ -19,6 +19,11 @@ const MAX_WAITING: usize = 8;
 pub enum Purpose {
     /// A new passkey.
     Creation,
+    /// Checks of jobs and cards against the records, for the rest of the session.
+    Unlock {
+        /// The page to return to.
+        next: String,
+    },
     /// An approval, whose hash is the challenge.
     Approval {
         /// The statement.

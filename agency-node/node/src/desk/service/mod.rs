@@ -8,6 +8,7 @@ pub(super) mod passkey;
 pub(super) mod sign_in;
 #[cfg(test)]
 mod tests;
+pub(super) mod unlock;
 
 use anyhow::{Context, anyhow};
 use axum::Router;
@@ -17,6 +18,7 @@ use tributary_daemon::sign_in::{BACK, BACK_CHANNEL_LOGOUT, BEGIN, RelyingParty};
 use tributary_daemon::web::{self, Cookie, Tls};
 
 use self::ceremony::Ceremonies;
+use self::unlock::UnlockedBy;
 use super::Desk;
 use crate::config::{Config, DeskConfig};
 use crate::data_dir::DataDir;
@@ -47,6 +49,7 @@ pub(super) struct Steward {
     /// When the session began, Unix seconds.
     since: i64,
     pub(super) ceremonies: Ceremonies,
+    unlocked_by: UnlockedBy,
 }
 
 impl Service {
@@ -100,6 +103,7 @@ pub(super) fn routes() -> Router<std::sync::Arc<Desk>> {
         .route(BACK, get(sign_in::back))
         .route(BACK_CHANNEL_LOGOUT, post(sign_in::logout_by_provider))
         .route(passkey::PAGE, get(passkey::page))
+        .route(unlock::PAGE, get(unlock::page))
 }
 
 /// What keeps stewards from the desk that `[desk]` describes; nothing without that section. Calls the provider.

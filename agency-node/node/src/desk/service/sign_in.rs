@@ -16,6 +16,7 @@ use tributary_daemon::sign_in::{
 };
 
 use super::ceremony::Ceremonies;
+use super::unlock::UnlockedBy;
 use super::{Service, Steward};
 use crate::desk::{Desk, PageContent};
 
@@ -23,7 +24,7 @@ use crate::desk::{Desk, PageContent};
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Wanted {
-    next: String,
+    pub(super) next: String,
 }
 
 /// What the provider posts when a person has signed out there.
@@ -109,7 +110,14 @@ fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refu
         }));
     };
     let since = OffsetDateTime::now_utc().unix_timestamp();
-    Ok(Steward { name, subject, email, since, ceremonies: Ceremonies::default() })
+    Ok(Steward {
+        name,
+        subject,
+        email,
+        since,
+        ceremonies: Ceremonies::default(),
+        unlocked_by: UnlockedBy::default(),
+    })
 }
 
 /// The page that says why a person is not signed in.

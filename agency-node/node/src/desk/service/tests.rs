@@ -41,6 +41,7 @@ async fn signed_in(dir: &DataDir, name: &str) -> Site {
         email: String::new(),
         since: 0,
         ceremonies: Ceremonies::default(),
+        unlocked_by: UnlockedBy::default(),
     };
     let answer = listening.desk.sessions.enter(&HeaderMap::new(), Some(Arc::new(steward))).unwrap();
     let cookie =
@@ -159,6 +160,45 @@ async fn what_changes_between_the_draft_and_the_signature_stops_the_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passkey_has_unlocked() {
+    let (_root, dir, job) = waiting().await;
+    // The largest x in the table is 9.
+    let mut cards = crate::fixtures::questions::card("x = { number = { min = 0, max = 9 } }");
+    let card = tributary_job::catalogue::DatasetCard::from_canonical(&cards.remove("d").unwrap());
+    let text = card.unwrap().to_toml().unwrap();
+    let revealed = async |site: &Site| {
+        let preview = site.form("/cards/d", &[("what", "look"), ("text", &text)]).await;
+        let request = site.get(&format!("/requests/{job}")).await;
+        assert_eq!(status(&request), 200);
+        [
+            preview.contains("an extreme of your records"),
+            request.contains("rows now"),
+            request.contains("the table has 4 rows"),
+        ]
+    };
+    let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
+    assert_eq!(revealed(&jane).await, [false; 3]);
+    let (foreign, own) = (create(&impostor).await, registered(&dir, &jane).await);
+    let page = confirm(&jane, &jane.get("/unlock?next=//example.org").await, &own).await;
+    assert!(page.contains("<a href=\"/\">Continue"), "{page}");
+    assert_eq!(revealed(&jane).await, [true; 3]);
+
+    let page = confirm(&impostor, &impostor.get(unlock::PAGE).await, &foreign).await;
+    assert_eq!((status(&page), revealed(&impostor).await), (403, [false; 3]));
+
+    // The policy does not name joe for this dataset.
+    let joe = signed_in(&dir, "joe").await;
+    let his = create(&joe).await;
+    add_passkey(&read(&dir).await, "joe", &his.passkey.fingerprint()).await.unwrap();
+    let page = confirm(&joe, &joe.get(unlock::PAGE).await, &his).await;
+    assert_eq!((status(&page), revealed(&joe).await), (200, [false; 3]));
+
+    remove_passkey(&read(&dir).await, "jane").await.unwrap();
+    registered(&dir, &jane).await;
+    assert_eq!(revealed(&jane).await, [false; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_card_changes_only_with_the_passkey() {
     let (_root, dir, _) = waiting().await;
     let card =
@@ -176,6 +216,7 @@ async fn a_card_changes_only_with_the_passkey() {
     };
     assert!(publish().await.contains("A sign-in alone is not enough"));
     let own = registered(&dir, &jane).await;
+    confirm(&jane, &jane.get(unlock::PAGE).await, &own).await;
     assert_eq!(status(&confirm(&jane, &publish().await, &Authenticator::new(ADDRESS)).await), 403);
     assert_eq!(read(&dir).await.cards["d"], card);
     let stale = withdraw().await;
