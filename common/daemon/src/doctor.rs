@@ -3,9 +3,13 @@
 //! The checks themselves belong to the daemons.
 
 use std::fmt::{Display, Write as _};
+use std::io::ErrorKind;
+use std::path::Path;
 
 use serde::Serialize;
+use tributary_files::FileError;
 use tributary_process::hints::spell;
+use tributary_process::shell::quoted;
 
 // The options of `doctor`.
 #[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
@@ -90,6 +94,35 @@ impl Report {
     /// Adds something that does not prevent work.
     pub fn note(&mut self, check: &'static str, message: impl Display) -> &mut Finding {
         push(&mut self.notes, check, &message)
+    }
+
+    /// Adds a problem that involves a private key. If other users can read its file, the fix changes the mode. `otherwise`
+    /// is the fix for any other cause.
+    pub fn key_problem(
+        &mut self,
+        check: &'static str,
+        message: impl Display,
+        key_file: &Path,
+        otherwise: String,
+    ) {
+        let fix = match tributary_files::read_secret(key_file) {
+            Err(FileError::Exposed { .. }) => format!("chmod 600 {}", quoted(key_file)),
+            _ => otherwise,
+        };
+        self.problem(check, message, fix);
+    }
+
+    /// Returns false and adds a problem if this user may not read the data directory, which would otherwise look empty.
+    /// `doctor` is the command to repeat as its owner.
+    pub fn check_access(&mut self, data_dir: &Path, doctor: &str) -> bool {
+        let is_denied = std::fs::read_dir(data_dir)
+            .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+        if is_denied {
+            let message =
+                format!("this user may not read {}: run commands as its owner", data_dir.display());
+            self.problem("access", message, format!("sudo -u OWNER {}", spell(doctor)));
+        }
+        !is_denied
     }
 
     /// The findings for people, with commands in the spelling of the running program.

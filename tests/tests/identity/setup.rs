@@ -224,6 +224,26 @@ fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned()
     drop(daemon);
 }
 
+#[test]
+fn the_fix_for_a_readable_key_changes_its_mode_and_replaces_nothing() {
+    let scene = Scene::new();
+    let _aggregator = scene.serve();
+    scene.setup("a", "a", "").ok();
+    for (party, folder, file, check) in [
+        ("node", "a", "signing-key.hex", "signing-key"),
+        ("node", "a", "key.pem", "certificate"),
+        ("aggregator", "central", "signing-key.hex", "signing-key"),
+        ("aggregator", "central", "ca-key.pem", "authority"),
+    ] {
+        scene.run(&format!("chmod 644 {folder}/{file}")).ok();
+        let expected = (check.to_owned(), format!("chmod 600 {folder}/{file}"));
+        let problems = scene.problems(party, folder);
+        assert!(problems.contains(&expected), "{problems:?}");
+        scene.run(&expected.1).ok();
+        assert!(!scene.checks(party, folder).contains(check));
+    }
+}
+
 /// A mock of an OpenID provider's description, keys and token endpoint (RFC 6749, 5.2), which knows the secret `right`.
 fn mock_provider() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -47,6 +47,9 @@ impl Doctor {
 
 async fn examine(path: &Path, now: i64) -> Report {
     let mut report = Report::default();
+    if !report.check_access(path, &command(path, "doctor")) {
+        return report;
+    }
     let Ok(dir) = DataDir::open(path) else {
         let message = format!("{} is not an aggregator's directory", path.display());
         report.problem("directory", message, command(path, "init --host HOST"));
@@ -84,10 +87,15 @@ impl Examination<'_> {
     fn check_settings(&self, report: &mut Report) {
         let (dir, config) = (self.dir, self.config);
         if let Err(error) = dir.identity() {
-            report.problem("signing-key", error, self.command("backup restore BACKUP"));
+            report.key_problem(
+                "signing-key",
+                error,
+                &dir.signing_key(),
+                self.command("backup restore BACKUP"),
+            );
         }
         if let Err(error) = trust::check(dir, config) {
-            report.problem("authority", error, self.command("ca status"));
+            report.key_problem("authority", error, &dir.ca_key(), self.command("ca status"));
         }
         match check::check_machine(dir, config) {
             Ok(warnings) => {
@@ -143,7 +151,7 @@ impl Examination<'_> {
     }
 
     async fn check_expiries(&self, report: &mut Report, store: &Store) -> anyhow::Result<()> {
-        for Expiry { holder, ends, is_due } in
+        for Expiry { holder, ends, is_due, .. } in
             certificates::in_use(self.dir, self.config, store, self.now).await?
         {
             let (subject, fix) = match &holder {

@@ -1,5 +1,6 @@
 //! The checks of `doctor` that need the aggregator: certificate, connection, clock and pinned keys.
 
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tributary_daemon::doctor::Report;
@@ -13,7 +14,7 @@ use crate::consent::Consent;
 use crate::policy::RosterTrust;
 
 /// Starts the time service of systemd.
-const SET_CLOCK: &str = "sudo timedatectl set-ntp true";
+pub(super) const SET_CLOCK: &str = "sudo timedatectl set-ntp true";
 
 /// The most agencies that one message names.
 const MAX_NAMED: usize = 10;
@@ -65,7 +66,13 @@ impl Examination<'_> {
                 return true;
             }
         };
-        report.problem("certificate", problem, self.replace_certificate());
+        let key = self.config.tls.as_ref().map_or(Path::new("key.pem"), |own| own.key.as_path());
+        report.key_problem(
+            "certificate",
+            problem,
+            &self.dir.path().join(key),
+            self.replace_certificate(),
+        );
         false
     }
 

@@ -53,6 +53,9 @@ impl Doctor {
 
 pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
     let mut report = Report::default();
+    if !report.check_access(path, &command(path, "doctor")) {
+        return report;
+    }
     let Ok(dir) = DataDir::open(path) else {
         let message = format!("{} is not an enrolled node", path.display());
         report.problem("enrolment", message, command(path, "setup INVITATION"));
@@ -71,8 +74,15 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
         report.problem("policy", error, fix);
     });
     let node = Examination { dir: &dir, config: &config, policy: policy.as_ref().ok() };
-    if let Err(error) = node.check_state(&mut report).await {
-        report.problem("state", error, node.command("backup restore BACKUP"));
+    if let Err(error) = dir.identity() {
+        let restore = node.command("backup restore BACKUP");
+        report.key_problem("signing-key", error, &dir.signing_key(), restore);
+    } else if let Err(error) = node.check_state(&mut report).await {
+        // A backup may have an older budget book, so it is not advised for a disk that is full or read-only.
+        match crate::state::disk::problem(path) {
+            Some(problem) => report.problem("disk", problem, format!("df -h {}", quoted(path))),
+            None => report.problem("state", error, node.command("backup restore BACKUP")),
+        };
     }
     if scope == Scope::All {
         node.check_machine(&mut report).await;
@@ -101,7 +111,6 @@ impl Examination<'_> {
 
     /// The checks that need the signing key and the database.
     async fn check_state(&self, report: &mut Report) -> anyhow::Result<()> {
-        self.dir.identity()?;
         let storage = self.dir.storage_as_it_is().await?;
         // A running daemon has checked both at its start, and may be writing them now.
         if matches!(Daemon::of(self.dir)?, Daemon::Down(_)) {
@@ -113,7 +122,8 @@ impl Examination<'_> {
             }
         }
         if let (_, Some(problem)) = context::read_clock(&storage).await? {
-            report.problem("clock", problem, self.command("clock accept"));
+            // `clock accept` would revive expired approvals if the clock is wrong now. The message says when to use it.
+            report.problem("clock", problem, federation::SET_CLOCK);
         }
         let (book, consent) = (Book::replay(&storage.book().await?)?, storage.consent().await?);
         self.check_datasets(report, &storage, &book, &consent).await?;
@@ -155,5 +165,19 @@ impl Examination<'_> {
                 report.problem("daemon", error, self.command("check-config"));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_clock_that_went_back_is_to_be_corrected_and_not_accepted() {
+        let (_root, dir) = crate::fixtures::enrolled();
+        dir.storage().await.unwrap().saw_time("2999-01-01T00:00:00Z").await.unwrap();
+        let report = examine(dir.path(), Scope::BeforeStart).await;
+        let clock = report.problems.iter().find(|problem| problem.check == "clock").unwrap();
+        assert_eq!(clock.fix.as_deref(), Some("sudo timedatectl set-ntp true"));
     }
 }
