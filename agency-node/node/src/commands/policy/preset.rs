@@ -76,7 +76,7 @@ impl Preset {
         );
         if self != Self::Strict {
             text += &format!(
-                "\n# Small questions need no steward, until half of the budget is spent within a year.\n\
+                "\n# Small questions need no steward, until a year's spending reaches half of the budget's epsilon.\n\
                  [approval.auto]\n\
                  datasets = {datasets}\n\
                  modes = [\"record\"]\n\

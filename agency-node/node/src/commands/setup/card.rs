@@ -8,6 +8,7 @@ use anyhow::{Context, bail, ensure};
 use toml::{Table, Value};
 use tributary_process::eprintln_hint;
 
+use super::interview::Interview;
 use super::terminal::Terminal;
 use crate::commands::dataset::card;
 use crate::data_dir::DataDir;
@@ -34,7 +35,9 @@ pub(super) async fn describe(
     }
     let draft = draft_path(dir, &row.name);
     if !draft.exists() {
-        let answered = terminal.map(|terminal| ask(terminal, row)).transpose()?.flatten();
+        let mut interview = Interview::open(draft.with_extension("answers"))?;
+        let answered =
+            terminal.map(|terminal| ask(terminal, &mut interview, row)).transpose()?.flatten();
         let is_answered = answered.is_some();
         let text = answered.map_or_else(|| card::form(row), Ok)?;
         tributary_files::save(&draft, text.as_bytes(), false)?;
@@ -42,6 +45,7 @@ pub(super) async fn describe(
             println!("{}: a draft card to fill in; nothing is published yet", draft.display());
             return Ok(());
         }
+        interview.finish()?;
     }
     let Some(terminal) = terminal else { return Ok(()) };
     eprintln!("\n{}", tributary_files::read_text(&draft)?);
@@ -57,7 +61,11 @@ pub(super) async fn describe(
 }
 
 /// The text of a card from answers; `None` if it is to be written in an editor.
-fn ask(terminal: Terminal, row: &DatasetRow) -> anyhow::Result<Option<String>> {
+fn ask(
+    terminal: Terminal,
+    interview: &mut Interview,
+    row: &DatasetRow,
+) -> anyhow::Result<Option<String>> {
     let columns = row.records().map_err(anyhow::Error::msg)?.columns()?;
     let Some(columns) = columns.filter(|columns| columns.len() <= MAX_ASKED_COLUMNS) else {
         return Ok(None);
@@ -69,8 +77,8 @@ fn ask(terminal: Terminal, row: &DatasetRow) -> anyhow::Result<Option<String>> {
     if !terminal.confirm("Describe the dataset now", true)? {
         return Ok(None);
     }
-    let text = |question| {
-        terminal.ask(question, "", |answer| {
+    let mut text = |question: &str| {
+        interview.ask(terminal, question, |answer| {
             ensure!(!answer.is_empty(), "a card needs this");
             Ok(Value::from(answer))
         })
@@ -85,7 +93,9 @@ fn ask(terminal: Terminal, row: &DatasetRow) -> anyhow::Result<Option<String>> {
     let mut described = Table::new();
     for name in columns {
         let question = format!("Column {}", name.escape_debug());
-        described.extend(terminal.ask(&question, "", column)?.map(|column| (name, column.into())));
+        described.extend(
+            interview.ask(terminal, &question, column)?.map(|column| (name, column.into())),
+        );
     }
     let terms = table([("permission", permission)]);
     card.extend(table([

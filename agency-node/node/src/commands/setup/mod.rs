@@ -5,6 +5,7 @@
 
 mod card;
 pub(super) mod doctor;
+mod interview;
 mod options;
 mod steward;
 mod terminal;
