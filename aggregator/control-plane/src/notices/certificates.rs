@@ -49,6 +49,8 @@ pub struct Expiry {
     pub ends: i64,
     /// Whether it is so close to its end that a notice is sent.
     pub is_due: bool,
+    /// Whether less than a third of its lifetime is left. For the authority it equals `is_due`.
+    pub is_old: bool,
 }
 
 /// An entry for each certificate whose renewal is due.
@@ -94,13 +96,13 @@ pub async fn in_use(
             holder,
             ends: unix(ends),
             is_due: ends_soon(begins, ends, time(now)),
+            is_old: unix(ends) - now < (unix(ends) - unix(begins)) / 3,
         })
         .collect();
     let authority = Authorities::load(dir).ok().map(|all| all.serving().not_after());
-    all.extend(authority.map(|ends| Expiry {
-        holder: Holder::Authority,
-        ends: unix(ends),
-        is_due: ends.duration_since(time(now)).unwrap_or_default() < OF_AUTHORITY,
+    all.extend(authority.map(|ends| {
+        let is_due = ends.duration_since(time(now)).unwrap_or_default() < OF_AUTHORITY;
+        Expiry { holder: Holder::Authority, ends: unix(ends), is_due, is_old: is_due }
     }));
     Ok(all)
 }

@@ -13,8 +13,8 @@ fn section<'a>(page: &'a str, heading: &str) -> &'a str {
     after.split("</section>").next().unwrap()
 }
 
-/// Enrols an agency whose certificate was issued 90 days before its end.
-async fn enrol(store: &Store, agency: &str, seed: u8, ends_at: i64) {
+/// Enrols an agency whose certificate was issued `lifetime` days before its end.
+async fn enrol(store: &Store, agency: &str, seed: u8, ends_at: i64, lifetime: i64) {
     store.put_token(&[seed; 32], agency, i64::MAX).await.unwrap();
     let certificate = NewCertificate {
         member: agency.into(),
@@ -25,7 +25,11 @@ async fn enrol(store: &Store, agency: &str, seed: u8, ends_at: i64) {
         ends_at,
     };
     let key = scene::key(seed).verifying_key().0;
-    store.enrol(&[seed; 32], Some(&key), &certificate, ends_at - 90 * DAY).await.unwrap().unwrap();
+    store
+        .enrol(&[seed; 32], Some(&key), &certificate, ends_at - lifetime * DAY)
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 #[tokio::test]
@@ -58,7 +62,7 @@ async fn it_shows_absent_agencies_expiring_certificates_versions_people_and_proj
     assert!(section(&page, "Health").contains("healthy") && page.contains("6 of 6"), "{page}");
 
     for (agency, seed, days) in [("due", 20, 3), ("soon", 21, 20), ("later", 22, 80)] {
-        enrol(&site.store, agency, seed, now + days * DAY + 3600).await;
+        enrol(&site.store, agency, seed, now + days * DAY + 3600, 90).await;
     }
     let session = Connected { agency: "later".into(), since: 1, software: SCRIPT.into() };
     site.store.change_connected("", &[session], Some(&["va".to_owned()])).await.unwrap();
@@ -97,4 +101,9 @@ async fn it_shows_absent_agencies_expiring_certificates_versions_people_and_proj
     let people = section(&found, "People");
     assert!(people.contains("researcher/ada") && !people.contains("operator/bob"), "{people}");
     assert!(section(&found, "Agencies").contains("None found"));
+
+    enrol(&site.store, "fresh", 23, now + 29 * DAY, 30).await;
+    let page = site.get("/operations", &bob).await;
+    assert!(section(&page, "Agencies").contains("fresh"));
+    assert!(!section(&page, "Certificates that expire soon").contains("fresh"));
 }

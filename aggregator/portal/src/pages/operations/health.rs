@@ -13,7 +13,8 @@ use tributary_wire::reasons::{PauseReason, WaitReason};
 use super::members::{MAX_ROWS, omitted};
 use crate::content::operations::{AgencyState, Operations};
 
-/// A certificate is listed when it expires within this many days, or earlier if its renewal is due.
+/// An old certificate is listed when it expires within this many days, or earlier if its renewal is due. Age counts because
+/// members' certificates last no longer than this by default.
 const LISTED_DAYS: i64 = 30;
 
 /// Most names in one sentence.
@@ -47,7 +48,7 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
         Tone::Bad,
         "not connected",
         absent(|agency| agency.report.certificate.is_some()),
-        "Jobs continue without them if they can. `agency-node status` at the agency gives the cause.",
+        "Jobs continue without them if they can. `agency-node doctor` at the agency gives the cause.",
     );
     let due = state.certificates.iter().filter(|one| one.is_due || one.ends <= now);
     let due = some_of(due.map(|one| one.holder.to_string()), MAX_NAMES);
@@ -76,7 +77,7 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
 
 /// The certificates that expire soon, and the dates of the aggregator's own.
 pub fn certificates(state: &Operations, now: i64) -> Markup {
-    let is_soon = |one: &&Expiry| one.is_due || one.ends <= now + LISTED_DAYS * DAY;
+    let is_soon = |one: &&Expiry| one.is_due || (one.is_old && one.ends <= now + LISTED_DAYS * DAY);
     let soon: Vec<&Expiry> = state.certificates.iter().filter(is_soon).collect();
     let row = |one: &&Expiry| {
         let left = match (one.ends - now).div_euclid(DAY) {
@@ -104,7 +105,7 @@ pub fn certificates(state: &Operations, now: i64) -> Markup {
     html! {
         section {
             h2 { "Certificates that expire soon" }
-            @if soon.is_empty() { p { "None expires within " (LISTED_DAYS) " days." } } @else {
+            @if soon.is_empty() { p { "No certificate is close to its end." } } @else {
                 (table("Certificates, the first to expire first", &columns, &rows))
                 (omitted(soon.len(), "`aggregator certificate list` shows all."))
             }

@@ -48,7 +48,7 @@ pub fn agencies(all: &[AgencyState], wanted: &str) -> Markup {
         Column::Name("certificate until"),
     ];
     let commands =
-        "`aggregator enrol token` invites an agency, and `aggregator node revoke` removes one.";
+        "`aggregator invite` invites an agency, and `aggregator node revoke` removes one.";
     section("Agencies", &columns, &found, row, commands)
 }
 
