@@ -8,10 +8,10 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The aggregator does not answer"
+          summary: "The aggregator is not responding"
           description: >-
-            No job goes on and no agency can connect. Run `aggregator status` and `aggregator check-config`, read the
-            log, and start the service. Jobs resume by themselves.
+            Jobs are paused and nodes cannot connect. Run `aggregator status` and `aggregator check-config`, read the
+            service log, and start the service. Jobs resume automatically.
 
       - alert: TributaryAggregatorNotScraped
         expr: absent(up{job="tributary-aggregator"})
@@ -29,30 +29,31 @@ groups:
         annotations:
           summary: "The aggregator cannot write its state"
           description: >-
-            Its disk, database or object store takes nothing, and its jobs pause. `aggregator status` says which. Make
-            room or repair it: jobs resume by themselves.
+            Writes to the disk, database or object store fail, so jobs are paused. `aggregator status` shows which one
+            is affected. Free space or repair it, and jobs resume automatically.
 
       - alert: TributaryAggregatorStuck
         expr: tributary_aggregator_ready == 0 and tributary_aggregator_state_writable == 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The aggregator runs and serves no jobs"
+          summary: "The aggregator is running but not ready"
           description: >-
-            /readyz says why. Keep the log, look at the machine's load and memory, and restart the service: that loses
-            the running attempt only.
+            /readyz gives the reason. Save the service log, check the machine's load and memory, and restart the
+            service. Only the current attempt is lost.
 
       - alert: TributaryAggregatorAgencyAway
         expr: tributary_aggregator_agency_connected == 0 and on (job, instance) tributary_aggregator_job_rounds > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.agency }} has been away for an hour while a job runs"
+          summary: "{{ $labels.agency }} has been disconnected for an hour while a job is running"
           description: >-
-            See by `aggregator job status JOB` whether the job needs it. If so, ask its IT for `agency-node status`. A
-            revoked agency counts until the service restarts.
+            Check with `aggregator job status JOB` whether the job needs this agency. If so, ask its IT team to run
+            `agency-node status`. A revoked agency triggers this alert until the service restarts.
 
-      # Twice the default of `train_seconds` in all: raise it with that. Before its first round a job may wait days for approvals.
+      # The offset and `for` add up to twice the default `train_seconds`; raise them with that setting. Jobs that await
+      # approval before their first round are excluded, because approval can take days.
       - alert: TributaryAggregatorJobStalled
         expr: >-
           tributary_aggregator_job_certified_rounds == tributary_aggregator_job_certified_rounds offset 15m
@@ -64,8 +65,8 @@ groups:
         annotations:
           summary: "{{ $labels.job_id }} has had no round for half an hour"
           description: >-
-            `aggregator job status JOB` says whom it waits for, which may be an agency whose policy allows rounds only
-            at certain hours.
+            `aggregator job status JOB` shows which agencies the job is waiting for. An agency's policy may allow rounds
+            only at certain hours.
 
       - alert: TributaryAggregatorJobNotStarted
         expr: tributary_aggregator_job_certified_rounds == 0
@@ -76,15 +77,15 @@ groups:
           description: >-
             `aggregator job status JOB` names the agencies that have yet to approve it, or that are busy with other jobs.
 
-      # A job that is tried again has no sample for a moment.
+      # The metric is briefly absent while a job is retried.
       - alert: TributaryAggregatorJobNeedsOperator
         expr: max_over_time(tributary_aggregator_job_paused{reason=~"damaged|halted"}[2m]) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job_id }} cannot go on until an operator acts"
+          summary: "{{ $labels.job_id }} cannot continue until an operator acts"
           description: >-
-            Its stored state is damaged, or older than that of its agencies, which keep their reservations meanwhile.
+            The job's stored state is damaged, or older than the state at its agencies, whose budget stays reserved.
             `aggregator job status JOB` says what to restore. `aggregator job cancel JOB` frees the agencies.
 
       - alert: TributaryAggregatorObjectsLost
@@ -107,8 +108,8 @@ groups:
         annotations:
           summary: "More attempts fail than rounds are certified"
           description: >-
-            Failed attempts use up a job's spare ones and can cost privacy budget. The log names the agencies that drop
-            out: ask them for theirs, or raise `train_seconds`.
+            Failed attempts use up a job's spare attempts and can cost privacy budget. The service log names the
+            agencies that drop out. Ask them for their logs, or raise `train_seconds`.
 
       - alert: TributaryAggregatorJobStopped
         expr: increase(tributary_aggregator_jobs_ended_total{outcome="stopped"}[1h]) > 0
@@ -116,19 +117,20 @@ groups:
         annotations:
           summary: "A job has ended before its last round"
           description: >-
-            Find it by `aggregator job list`, read the reason in `aggregator job status JOB`, and tell whoever submitted
-            it.
+            Find the job with `aggregator job list`, read the reason in `aggregator job status JOB`, and notify its
+            submitter.
 
-      # It is renewed with a third of `certificate_lifetime` left, ten days by default: lower this with a shorter one.
+      # Renewal is due when a third of `certificate_lifetime` remains (ten days by default). Lower this threshold for a
+      # shorter lifetime.
       - alert: TributaryAggregatorCertificateEnds
         expr: tributary_aggregator_certificate_not_after_timestamp_seconds{certificate="server"} - time() < 7 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The aggregator's certificate ends within a week"
+          summary: "The aggregator's certificate expires within a week"
           description: >-
-            It should have renewed it by itself. Read the log, and check the clock and `aggregator ca status`. After the
-            end no agency can connect.
+            Automatic renewal is overdue. Check the service log, the system clock and `aggregator ca status`. After
+            expiry, no node can connect.
 
       - alert: TributaryAggregatorAuthorityEnds
         expr: >-
@@ -136,26 +138,26 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate authority ends within 90 days"
+          summary: "The certificate authority expires within 90 days"
           description: >-
-            Run `aggregator ca rotate`, and `aggregator ca retire` once `aggregator ca status` has every agency ready.
-            After the end everybody needs a new token.
+            Run `aggregator ca rotate`, and then `aggregator ca retire` once `aggregator ca status` shows that every
+            agency is ready. After expiry, every member needs a new token.
 
       - alert: TributaryAggregatorFollowDrops
         expr: increase(tributary_aggregator_follow_dropped_entries_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.target }} has refused entries permanently"
+          summary: "{{ $labels.target }} has permanently rejected events"
           description: >-
-            They are not sent again. The log names the entries or the recipient, and the reason. `aggregator audit export`
-            has the whole record.
+            The events are not resent. The service log names the events or the recipient, and the reason.
+            `aggregator audit export` prints the complete audit log.
 
       - alert: TributaryAggregatorFollowFails
         expr: tributary_aggregator_follow_failing == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.target }} has not taken its notices for a quarter of an hour"
+          summary: "Delivery to {{ $labels.target }} has failed for 15 minutes"
           description: >-
-            Nothing is lost: it is tried again. The log says why it fails. `aggregator follow test` tries it now, and
-            `aggregator follow list` shows how much is due.
+            No events are lost, because delivery is retried. The service log gives the cause. `aggregator follow test`
+            tests the target, and `aggregator follow list` shows the backlog.

@@ -8,9 +8,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The node does not answer"
+          summary: "The node is not responding"
           description: >-
-            This agency takes part in nothing. Run `agency-node check-config`, read the log, and start the service.
+            This agency cannot participate in jobs. Run `agency-node check-config`, read the service log, and start the
+            service.
 
       - alert: TributaryNodeNotScraped
         expr: absent(up{job="tributary-node"})
@@ -25,21 +26,21 @@ groups:
         expr: tributary_node_record_conflicts_total > 0
         labels: {severity: critical}
         annotations:
-          summary: "The aggregator has signed records that contradict each other"
+          summary: "The aggregator has signed conflicting job logs"
           description: >-
-            It has restored a backup or rewritten a job's record. Keep the log and the output of `agency-node job
-            checkpoints`, tell your security officer, and ask the central team by telephone. The count starts at 0 when
-            the node restarts.
+            The aggregator was restored from a backup or has rewritten a job log. Save the service log and the output of
+            `agency-node job checkpoints`, notify your security officer, and telephone the central team. The counter
+            resets when the node restarts.
 
       - alert: TributaryNodeDisconnected
         expr: tributary_node_connected == 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The node has had no session for an hour"
+          summary: "The node has been disconnected for an hour"
           description: >-
-            `agency-node status` says why: the network, a full disk, a refused certificate, or a budget book that is not
-            the newest.
+            `agency-node status` shows the cause: a network failure, a full disk, a rejected certificate or an outdated
+            budget ledger.
 
       - alert: TributaryNodeNoPolicy
         expr: tributary_node_ready == 0 and tributary_node_connected == 1
@@ -48,18 +49,18 @@ groups:
         annotations:
           summary: "The node cannot use its policy"
           description: >-
-            No job runs here. `agency-node check-config` says what is wrong with the file. It counts as soon as it is
-            saved again.
+            No job can run. `agency-node check-config` shows the error in the policy file. The node reloads the file as
+            soon as you save it.
 
       - alert: TributaryNodeReconnects
         expr: increase(tributary_node_sessions_total[1h]) > 20
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The node's session breaks again and again"
+          summary: "The node repeatedly loses its connection"
           description: >-
-            The log has the reason for each. Look for a firewall or proxy that cuts idle connections, and set
-            `heartbeat_seconds` below its limit.
+            The service log gives the reason for each disconnection. If a firewall or proxy closes idle connections, set
+            `heartbeat_seconds` below its timeout.
 
       - alert: TributaryNodeRequestWaits
         expr: tributary_node_requests_waiting > 0
@@ -68,19 +69,20 @@ groups:
         annotations:
           summary: "Jobs or studies have been waiting for a data steward for a day"
           description: >-
-            Tell a data steward: `agency-node study list` shows them, and `agency-node desk` opens the pages to
-            decide.
+            Notify a data steward. `agency-node study list` shows the requests, and `agency-node desk` opens the web
+            interface for approving them.
 
-      # It is renewed with a third of its lifetime left, ten days by default: lower this with a shorter one.
+      # Renewal is due when a third of the lifetime remains (ten days by default). Lower this threshold for a shorter
+      # lifetime.
       - alert: TributaryNodeCertificateEnds
         expr: tributary_node_certificate_not_after_timestamp_seconds - time() < 7 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The node's certificate ends within a week, or cannot be read"
+          summary: "The node's certificate expires within a week, or cannot be read"
           description: >-
-            The log says why it was not renewed. Get a session back, or renew a certificate of your own authority. After
-            the end it takes a new token and `agency-node renew`.
+            The service log shows why renewal failed. Restore the connection to the aggregator, or renew the certificate
+            with your own CA if you use one. After expiry, you need a new token and `agency-node renew`.
 
       - alert: TributaryNodeClockOff
         expr: abs(tributary_node_clock_skew_seconds) > 60
@@ -89,8 +91,8 @@ groups:
         annotations:
           summary: "The clocks of node and aggregator differ by more than a minute"
           description: >-
-            Approvals and certificates go by the clock. Check this machine's time service, and tell the central team if
-            it is right. The difference is measured when a session begins.
+            The validity of approvals and certificates depends on the clock. Check this machine's time service, and
+            notify the central team if the local time is correct. The skew is measured when the node connects.
 
       - alert: TributaryNodeBudgetLow
         expr: >-
@@ -101,24 +103,24 @@ groups:
         annotations:
           summary: "Less than a tenth of the privacy budget of {{ $labels.dataset }} is left"
           description: >-
-            Jobs that do not fit will be refused, and the limit cannot be raised. Show the data stewards `agency-node
-            budget show`. What a running job has reserved does not count as left.
+            Jobs that exceed the remaining budget are refused, and the limit cannot be raised. Send the output of
+            `agency-node budget show` to the data stewards. The remaining budget excludes reservations of running jobs.
 
       - alert: TributaryNodeFollowDrops
         expr: increase(tributary_node_follow_dropped_entries_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.target }} has refused entries permanently"
+          summary: "{{ $labels.target }} has permanently rejected events"
           description: >-
-            They are not sent again. The log names the entries or the recipient, and the reason. `agency-node audit export`
-            has the whole record.
+            The events are not resent. The service log names the events or the recipient, and the reason.
+            `agency-node audit export` prints the complete audit log.
 
       - alert: TributaryNodeFollowFails
         expr: tributary_node_follow_failing == 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.target }} has not taken its notices for a quarter of an hour"
+          summary: "Delivery to {{ $labels.target }} has failed for 15 minutes"
           description: >-
-            Nothing is lost: it is tried again. The log says why it fails. `agency-node follow test` tries it now, and
-            `agency-node follow list` shows how much is due.
+            No events are lost, because delivery is retried. The service log gives the cause. `agency-node follow test`
+            tests the target, and `agency-node follow list` shows the backlog.

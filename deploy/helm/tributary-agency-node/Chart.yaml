@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tributary-agency-node
-description: "An agency's side of a Tributary federation: trains beside the data and connects outwards"
+description: "A Tributary agency node: trains on local data and makes only outbound connections"
 type: application
 version: 0.4.0
 appVersion: "0.4.0"

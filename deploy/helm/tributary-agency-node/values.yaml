@@ -1,38 +1,40 @@
 # The guide is docs/kubernetes.md.
 
-# Required: https://HOST:PORT.
+# Required: the aggregator's URL, as https://HOST:PORT.
 aggregator: ""
 
-# Required: the text of policy.toml, as by --set-file policy=policy.toml. There is no default for what an agency allows.
+# Required: the contents of policy.toml, for example from --set-file policy=policy.toml. There is no default policy.
 policy: ""
 
-# A Secret with the one-time token under the key `token`. Left empty: RELEASE-token.
+# A Secret with the enrolment token under the key `token`. Default: RELEASE-token.
 tokenSecret: ""
 
-# A Secret with tls.crt and tls.key (PKCS#8) of the agency's own authority. Left empty: the aggregator's issues one.
+# A Secret with tls.crt and tls.key (PKCS#8) from the agency's own CA. By default, the aggregator issues the
+# certificate.
 certificateSecret: ""
 
-# More of node.toml, as text. The chart writes `policy`, `metrics` and `[tls]`; the enrolment `aggregator`, `agency` and
-# `aggregator_key`.
+# Additional text for node.toml. The chart sets `policy`, `metrics` and `[tls]`. Enrolment sets `aggregator`, `agency`
+# and `aggregator_key`.
 settings: ""
 
-# Claims with tables, by the folder that they become below /srv, read-only: {tables: my-claim}.
+# PersistentVolumeClaims with datasets, each mounted read-only at /srv/KEY. Example: {tables: my-claim}.
 data: {}
 
-# Texts for commands by their names in /etc/tributary/settings: mappings, cards, lists of peers, queries. No secrets.
+# Text files, each mounted at /etc/tributary/settings/KEY: mappings, dataset cards, peer lists and queries. Do not put
+# secrets here.
 files: {}
 
 metrics:
-  # Opens port 9444 in the pod, and adds a liveness probe. Without it the node listens nowhere.
+  # Opens port 9444 in the pod and adds a liveness probe. Otherwise, the node opens no port.
   enabled: false
-  # Who may read what is left of the budgets there, as peers of a NetworkPolicy.
+  # The NetworkPolicy peers that may read the metrics, which include the remaining privacy budgets.
   from: []
 
 image:
-  # Required: where you have pushed a target of deploy/container/Containerfile: `agency-node`, or
+  # Required: the repository of your image, built from deploy/container/Containerfile with the target `agency-node`, or
   # `agency-node-transformers` for language models.
   repository: ""
-  # Left empty: the chart's appVersion.
+  # Default: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -40,26 +42,26 @@ imagePullSecrets: []
 # The volume with keys and database. It needs block storage: SQLite and file locks are not safe on NFS or SMB.
 state:
   size: 10Gi
-  # Left empty: the cluster's default.
+  # Default: the cluster's default StorageClass.
   storageClass: ""
-  # A claim of yours in place of the chart's.
+  # An existing PersistentVolumeClaim to use instead of creating one.
   existingClaim: ""
 
-# A claim of yours for backups, at /backup.
+# An existing PersistentVolumeClaim for backups, mounted at /backup.
 backupClaim: ""
 
-# Secrets by the folder that they become below /etc/tributary/secrets, with mode 0440: {postgres: database-password}.
+# Secrets, each mounted at /etc/tributary/secrets/KEY with mode 0440. Example: {postgres: database-password}.
 secrets: {}
 
-# Further variables, as a container has them.
+# Additional environment variables, in the format of a container's `env`.
 env: []
 
-# No daemon runs.
+# Set to true to stop the daemon.
 stopped: false
 # Arguments of one command that a Job runs in place of the daemon: [backup, restore, /backup/FILE].
 maintenance: []
 
-# Keep a limit on memory above `max_memory_mib` of the policy.
+# If you set a memory limit, keep it above the policy's `max_memory_mib`.
 resources:
   requests:
     cpu: "1"
@@ -70,7 +72,7 @@ gpus: 0
 # The RuntimeClass, such as `nvidia`, where the cluster's default runtime has no GPUs.
 runtimeClassName: ""
 
-# The number of user and group, and further groups.
+# The numeric user and group ID, and additional group IDs.
 user: 65532
 supplementalGroups: []
 

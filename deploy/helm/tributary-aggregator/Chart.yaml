@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tributary-aggregator
-description: "The central service of a Tributary federation: enrols agencies and runs jobs in secure rounds"
+description: "The Tributary aggregator: enrols agencies and runs jobs with secure aggregation"
 type: application
 version: 0.4.0
 appVersion: "0.4.0"

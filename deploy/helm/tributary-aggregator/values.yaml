@@ -1,20 +1,20 @@
 # The guide is docs/kubernetes.md.
 
-# Required: the names or addresses under which agencies reach the service. They are in its certificate.
+# Required: the DNS names or IP addresses that nodes connect to. The server certificate lists them.
 hosts: []
 
-# The federation's name in its certificates. It counts at the first start only.
+# The federation's name in its certificates. It is used only at the first start.
 federation: tributary
 
-# More of aggregator.toml, as text. The chart writes `listen`, `metrics`, `hosts`, `[portal]` and `[cluster]`.
+# Additional text for aggregator.toml. The chart sets `listen`, `metrics`, `hosts`, `[portal]` and `[cluster]`.
 settings: ""
 
-# Processes that share the jobs. More than one need PostgreSQL in `settings`, and `keysSecret`.
+# The number of aggregator processes. More than one requires `keysSecret`, and PostgreSQL in `settings`.
 replicas: 1
 # A Secret with the output of `aggregator keys export` under the key keys.json.
 keysSecret: ""
 
-# A ServiceAccount of yours for the pods. Left empty: the namespace's default.
+# An existing ServiceAccount for the pods. Default: the namespace's default ServiceAccount.
 serviceAccountName: ""
 webIdentity:
   # A role for the bucket, which the pods assume with a token of that ServiceAccount.
@@ -28,44 +28,44 @@ service:
   loadBalancerSourceRanges: []
 
 portal:
-  # A Secret with tls.crt and tls.key that browsers trust. Left empty: no web pages.
+  # A Secret with tls.crt and tls.key that browsers trust. If empty, the portal is disabled.
   secret: ""
   port: 8443
-  # What links begin with. Needed unless that is the first of `hosts` with port 8443.
+  # The portal's public URL. Required unless it is the first entry of `hosts` with port 8443.
   address: ""
   publicCatalogue: false
 
 metrics:
-  # Who may read the names of agencies and jobs at port 9443, as peers of a NetworkPolicy.
+  # The NetworkPolicy peers that may read the metrics on port 9443, which include the names of agencies and jobs.
   from: []
 
 image:
-  # Required: where you have pushed the target `aggregator` of deploy/container/Containerfile.
+  # Required: the repository of your image, built from deploy/container/Containerfile with the target `aggregator`.
   repository: ""
-  # Left empty: the chart's appVersion.
+  # Default: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
 # The volume with keys and database. It needs block storage: SQLite and file locks are not safe on NFS or SMB.
 state:
-  # Also the limit of each further replica's scratch space, which is on its machine's disk.
+  # This size also limits each additional replica's scratch space on its host's disk.
   size: 20Gi
-  # Left empty: the cluster's default.
+  # Default: the cluster's default StorageClass.
   storageClass: ""
-  # A claim of yours in place of the chart's.
+  # An existing PersistentVolumeClaim to use instead of creating one.
   existingClaim: ""
 
-# A claim of yours for backups, at /backup.
+# An existing PersistentVolumeClaim for backups, mounted at /backup.
 backupClaim: ""
 
-# Secrets by the folder that they become below /etc/tributary/secrets, with mode 0440: {pki: agencies-authorities}.
+# Secrets, each mounted at /etc/tributary/secrets/KEY with mode 0440. Example: {pki: agencies-authorities}.
 secrets: {}
 
-# Further variables, as a container has them.
+# Additional environment variables, in the format of a container's `env`.
 env: []
 
-# No daemon runs.
+# Set to true to stop the daemon.
 stopped: false
 # Arguments of one command that a Job runs in place of the daemon: [backup, restore, /backup/FILE].
 maintenance: []
@@ -76,7 +76,7 @@ resources:
     cpu: "1"
     memory: 1Gi
 
-# The number of user and group, and further groups.
+# The numeric user and group ID, and additional group IDs.
 user: 65532
 supplementalGroups: []
 

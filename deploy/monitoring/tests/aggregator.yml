@@ -107,10 +107,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: tributary-aggregator, instance: a, agency: nih, severity: warning}
             exp_annotations:
-              summary: "nih has been away for an hour while a job runs"
+              summary: "nih has been disconnected for an hour while a job is running"
               description: >-
-                See by `aggregator job status JOB` whether the job needs it. If so, ask its IT for `agency-node status`.
-                A revoked agency counts until the service restarts.
+                Check with `aggregator job status JOB` whether the job needs this agency. If so, ask its IT team to run
+                `agency-node status`. A revoked agency triggers this alert until the service restarts.
 
   - name: "TributaryAggregatorAgencyAway is silent: no job"
     interval: 1m
@@ -364,10 +364,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: tributary-aggregator, instance: a, target: chat, severity: warning}
             exp_annotations:
-              summary: "chat has not taken its notices for a quarter of an hour"
+              summary: "Delivery to chat has failed for 15 minutes"
               description: >-
-                Nothing is lost: it is tried again. The log says why it fails. `aggregator follow test` tries it now, and
-                `aggregator follow list` shows how much is due.
+                No events are lost, because delivery is retried. The service log gives the cause.
+                `aggregator follow test` tests the target, and `aggregator follow list` shows the backlog.
 
   - name: "TributaryAggregatorFollowFails is silent: it fails now and then"
     interval: 1m

@@ -230,8 +230,9 @@ tests:
             exp_annotations:
               summary: "Less than a tenth of the privacy budget of stays is left"
               description: >-
-                Jobs that do not fit will be refused, and the limit cannot be raised. Show the data stewards
-                `agency-node budget show`. What a running job has reserved does not count as left.
+                Jobs that exceed the remaining budget are refused, and the limit cannot be raised. Send the output of
+                `agency-node budget show` to the data stewards. The remaining budget excludes reservations of running
+                jobs.
 
   - name: "TributaryNodeBudgetLow is silent: an eighth"
     interval: 1m
@@ -268,10 +269,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: tributary-node, instance: a, target: chat, severity: warning}
             exp_annotations:
-              summary: "chat has not taken its notices for a quarter of an hour"
+              summary: "Delivery to chat has failed for 15 minutes"
               description: >-
-                Nothing is lost: it is tried again. The log says why it fails. `agency-node follow test` tries it now, and
-                `agency-node follow list` shows how much is due.
+                No events are lost, because delivery is retried. The service log gives the cause.
+                `agency-node follow test` tests the target, and `agency-node follow list` shows the backlog.
 
   - name: "TributaryNodeFollowFails is silent: it fails now and then"
     interval: 1m

@@ -20,7 +20,7 @@ glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_
   secret:
     secretName: {{ .Values.tokenSecret | default (printf "%s-token" .Release.Name) | quote }}
     defaultMode: 288
-    # It works once, and may be deleted then.
+    # The token is single-use, so its Secret may be deleted after enrolment.
     optional: true
 {{- if .Values.certificateSecret }}
 - name: certificate
@@ -32,7 +32,7 @@ glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_
 - name: data-{{ $name }}
   persistentVolumeClaim:
     claimName: {{ $claim | quote }}
-    # Here too, so that the kubelet leaves the tables' group and modes alone.
+    # Also read-only here, so that the kubelet does not change the tables' group and modes.
     readOnly: true
 {{- end }}
 {{- end }}
@@ -47,7 +47,7 @@ glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_
 {{- end }}
 {{- end }}
 
-{{/* node.toml, without what the enrolment decides. */}}
+{{/* node.toml, without the settings that enrolment adds. */}}
 {{- define "tributary.settings" -}}
 policy = "/etc/tributary/settings/policy.toml"
 {{- if .Values.metrics.enabled }}

@@ -1,4 +1,4 @@
-{{/* The same in both charts. Each defines the rest in _own.tpl. */}}
+{{/* This file is identical in both charts. Chart-specific templates are in _own.tpl. */}}
 
 {{- define "tributary.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
@@ -13,12 +13,12 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
-{{/* One daemon on the volume, or none: two on it would contradict each other. */}}
+{{/* At most one daemon may use the volume, because two would write conflicting state. */}}
 {{- define "tributary.replicas" -}}
 {{ if or .Values.stopped .Values.maintenance }}0{{ else }}1{{ end }}
 {{- end }}
 
-{{/* Seconds until SIGKILL: `drain_seconds` of the settings, else .drain, and .more on top. */}}
+{{/* The grace period in seconds: `drain_seconds` from the settings (default: .drain), plus .more. */}}
 {{- define "tributary.grace" -}}
 {{- $line := regexFind "(?m)^[^#\n]*drain_seconds\\s*=\\s*[0-9_]+" .settings -}}
 {{- $given := regexFind "[0-9_]+$" $line | replace "_" "" -}}
@@ -33,7 +33,7 @@ securityContext:
   runAsUser: {{ int64 .Values.user }}
   runAsGroup: {{ int64 .Values.user }}
   fsGroup: {{ int64 .Values.user }}
-  # Else the kubelet makes the keys writable for the group at every start, and the program refuses them.
+  # Otherwise, the kubelet makes the keys group-writable at every start, and the daemon refuses them.
   fsGroupChangePolicy: OnRootMismatch
   {{- with .Values.supplementalGroups }}
   supplementalGroups: {{ toJson . }}
@@ -63,7 +63,7 @@ volumes:
   - name: secret-{{ $name }}
     secret:
       secretName: {{ $secret | quote }}
-      # 0440. Kubernetes' own 0644 is refused.
+      # Mode 0440. The daemon refuses the Kubernetes default of 0644.
       defaultMode: 288
   {{- end }}
   {{- with .Values.backupClaim }}
@@ -78,10 +78,10 @@ volumes:
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 env:
-  # Below the volume's root, which the group may write to: the program makes this one private.
+  # The volume's root is group-writable, so the daemon creates a private subdirectory.
   - name: {{ include "tributary.directoryVariable" . }}
     value: /var/lib/tributary/state
-  # As in the service unit, which has the reasons.
+  # The systemd unit explains this value.
   - name: GLIBC_TUNABLES
     value: {{ include "tributary.allocator" . }}
   {{- include "tributary.variables" . | nindent 2 }}
@@ -108,7 +108,7 @@ volumeMounts:
   {{- include "tributary.mounts" . | nindent 2 }}
 {{- end }}
 
-{{/* The listener for metrics answers once the state is open, which after an upgrade can take long. */}}
+{{/* The metrics listener responds only once the database is open, which can be slow after an upgrade. */}}
 {{- define "tributary.alive" -}}
 startupProbe:
   httpGet: {path: /healthz, port: metrics}

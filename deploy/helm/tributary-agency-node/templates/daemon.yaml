@@ -7,7 +7,7 @@ metadata:
 spec:
   replicas: {{ include "tributary.replicas" . }}
   serviceName: {{ .Release.Name }}-metrics
-  # So that an upgrade replaces a pod that is not ready.
+  # This lets an upgrade replace a pod that is not ready.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -18,7 +18,7 @@ spec:
         {{- include "tributary.selector" . | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: agency-node
-        # Settings are read at a start. The policy is not in this sum: it is read whenever it changes.
+        # Restart when the settings change. The checksum omits the policy, which the node reloads itself.
         checksum/settings: {{ include "tributary.settings" . | sha256sum | quote }}
     spec:
       terminationGracePeriodSeconds: {{ include "tributary.grace" (dict "settings" .Values.settings "drain" "10" "more" 50) }}
@@ -41,7 +41,7 @@ spec:
           {{- if .Values.metrics.enabled }}
           ports:
             - {name: metrics, containerPort: 9444}
-          # Not `health --alive`: that fails while the daemon steps aside for a command, which may take long.
+          # `health --alive` is unsuitable: it fails while the daemon pauses for a command, which can be slow.
           {{- include "tributary.alive" . | nindent 10 }}
           {{- end }}
           readinessProbe:

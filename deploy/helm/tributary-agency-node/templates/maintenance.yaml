@@ -1,5 +1,5 @@
 {{- if .Values.maintenance }}
-# One command in place of the daemon. Nothing is set up before it: a restore wants an empty directory.
+# Runs one command instead of the daemon. There is no set-up step, because a restore needs an empty directory.
 apiVersion: batch/v1
 kind: Job
 metadata:

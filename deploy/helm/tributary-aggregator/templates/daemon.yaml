@@ -18,7 +18,7 @@ metadata:
 spec:
   replicas: {{ if .IsReplica }}{{ mul $count (sub .Values.replicas 1) }}{{ else }}{{ $count }}{{ end }}
   serviceName: {{ .Release.Name }}-metrics
-  # So that an upgrade replaces a pod that is not ready.
+  # This lets an upgrade replace a pod that is not ready.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -30,7 +30,7 @@ spec:
         tributary/serves: "true"
       annotations:
         kubectl.kubernetes.io/default-container: aggregator
-        # Settings are read at a start.
+        # Restart when the settings change, because they are read only at startup.
         checksum/settings: {{ include "tributary.settings" . | sha256sum | quote }}
     spec:
       terminationGracePeriodSeconds: {{ include "tributary.grace" (dict "settings" .Values.settings "drain" "15" "more" 15) }}

@@ -6,9 +6,9 @@ metadata:
     {{- include "tributary.labels" . | nindent 4 }}
   annotations: {{ toJson .Values.service.annotations }}
 spec:
-  # TCP as it is: TLS ends in the program.
+  # TCP passthrough: the aggregator terminates TLS itself.
   type: {{ .Values.service.type }}
-  # A single pod gets connections while it is not ready, because one with a full disk still tells people so.
+  # A single pod receives connections even when it is not ready, so that it can report errors such as a full disk.
   publishNotReadyAddresses: {{ empty (include "tributary.isCluster" .) }}
   {{- with .Values.service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}

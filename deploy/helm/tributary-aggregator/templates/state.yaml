@@ -6,7 +6,7 @@ metadata:
   labels:
     {{- include "tributary.labels" . | nindent 4 }}
   annotations:
-    # Keys and records outlive `helm uninstall`.
+    # Keep the keys and the database after `helm uninstall`.
     helm.sh/resource-policy: keep
 spec:
   accessModes: [ReadWriteOnce]
