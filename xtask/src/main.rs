@@ -8,6 +8,7 @@ mod chaos;
 mod check;
 mod check_hf;
 mod demo;
+mod docs;
 mod package;
 mod setup;
 mod support;
@@ -49,6 +50,8 @@ enum Task {
     Bench(bench::BenchArgs),
     /// Build a Python wheel, and Debian packages of the node and the aggregator.
     Package(package::PackageArgs),
+    /// Build the documentation site in target/site and check its links.
+    Docs(docs::DocsArgs),
     /// Set up, then run format, lints, build, every test and the documentation build.
     Test(check::TestArgs),
     /// Check released models and base checkpoints against Hugging Face's transformers (downloads several gigabytes).
@@ -101,6 +104,7 @@ fn perform(cli: Cli) -> anyhow::Result<()> {
         Task::Chaos(args) => chaos::run(&repo, &args),
         Task::Bench(args) => bench::run(&repo, &args),
         Task::Package(args) => package::run(&repo, &args),
+        Task::Docs(args) => docs::run(&repo, &args),
         Task::Test(args) => check::run(&repo, &args),
         Task::CheckHf => check_hf::run(&repo),
     }

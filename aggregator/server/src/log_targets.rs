@@ -4,7 +4,7 @@
 pub const MOVED_MODULES: &[(&str, &str)] = &[
     ("tributary_server::", "tributary_control_plane"),
     ("tributary_server::admission", "tributary_control_plane::identity::admission"),
-    ("tributary_server::arrange", "tributary_control_plane::jobs::arrange"),
+    ("tributary_server::arrange", "tributary_control_plane::jobs::queue"),
     ("tributary_server::control", "tributary_control_plane::api::control"),
     ("tributary_server::fairness", "tributary_control_plane::models::fairness"),
     ("tributary_server::job_list", "tributary_control_plane::jobs::job_list"),
@@ -20,4 +20,9 @@ pub const MOVED_MODULES: &[(&str, &str)] = &[
     ("tributary_server::portal", "tributary_portal"),
     ("tributary_server::portal::answers", "tributary_portal::content::answers"),
     ("tributary_server::portal::page_content", "tributary_portal::request::page_content"),
+    ("tributary_server::portal::organisation::enter", "tributary_portal::organisation::sign_in_flow"),
+    ("tributary_server::studies::room", "tributary_control_plane::studies::quota"),
+    ("tributary_server::hub::books", "tributary_server::hub::ledger_heads"),
+    ("tributary_daemon::follow", "tributary_daemon::notifications"),
+    ("tributary_daemon::observe", "tributary_daemon::monitoring"),
 ];

@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 /// Returns the text that `--version` prints after the program name.
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
-        let ours = env!("CARGO_PKG_VERSION");
+        let ours = tributary_process::version::text();
         module_name()
             .map_or_else(|| ours.to_owned(), |module| format!("{ours} ({module}, FIPS mode)"))
     });

@@ -60,6 +60,6 @@ mod tests {
             radio_buttons("kinds", "Which", "", &choices).into_string().matches("radio").count(),
             2
         );
-        assert!(!super::checkboxes("kinds", "Which", "", &choices).into_string().contains("hint"));
+        assert!(!checkboxes("kinds", "Which", "", &choices).into_string().contains("hint"));
     }
 }

@@ -90,7 +90,7 @@ pub(crate) fn copy() -> tempfile::TempDir {
             if entry.file_type().unwrap().is_dir() {
                 copy_tree(&entry.path(), &target)
             } else {
-                drop(std::fs::copy(entry.path(), target).unwrap())
+                std::fs::copy(entry.path(), target).unwrap();
             }
         }
     }

@@ -17,9 +17,9 @@ use crate::docs::documents::assert_page_is_current;
 const HEAD: &str = "\
 # Evidence
 
-What is [promised](promises.md), or what somebody could try; what holds against it; and the tests that show it. This page is
-written by a test from the files in [tests/tests/evidence](../../tests/tests/evidence/), which fails if one of them is gone.
-Each name leads to the test's crate; `cargo test NAME` in that folder runs it.
+This page lists each [guarantee](promises.md) or attack, the safeguard for it, and the tests of that safeguard. It is generated
+from [tests/tests/evidence](../../tests/tests/evidence/) by a test, which fails if a listed test no longer exists.
+Each name links to the test's crate; `cargo test NAME` in that folder runs it.
 ";
 
 const PARTS: [&str; 10] = [
@@ -67,7 +67,7 @@ fn every_promise_has_tests_that_exist() {
         if !part.about.is_empty() {
             page += &format!("\n{}\n", part.about);
         }
-        page += "\n| promise or attack | what holds | tests |\n|---|---|---|\n";
+        page += "\n| guarantee or attack | safeguard | tests |\n|---|---|---|\n";
         for Claim { what, by, tests: named } in part.claim {
             let link = |name: &String| match tests.get(name) {
                 Some(folder) => format!("[`{name}`](../../{folder}/)"),

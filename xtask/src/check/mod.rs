@@ -16,6 +16,7 @@ use clap::Args;
 
 use self::changes::Changes;
 use self::selection::{Selection, Workspace};
+use crate::docs::SiteTools;
 use crate::setup::{self, Plan};
 use crate::support::command::{build, capture, cargo, describe};
 use crate::support::interrupt;
@@ -60,8 +61,9 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     // Only the tests need these tools, and installation is mostly waiting, so it runs in the background.
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
+        let site = if args.quick { Vec::new() } else { site_steps(repo)? };
         for mut step in
-            python::steps(repo)?.into_iter().chain(steps_before_tests(repo, args.no_torch))
+            python::steps(repo)?.into_iter().chain(site).chain(steps_before_tests(repo, args.no_torch))
         {
             took.push((step.title, timed(&mut step)?));
         }
@@ -139,6 +141,14 @@ fn workspace(repo: &Repo, no_torch: bool, before: &[&str], after: &[&str]) -> Co
         &["--workspace", "--locked"]
     };
     cargo(repo, [before, scope, after].concat())
+}
+
+fn site_steps(repo: &Repo) -> Result<Vec<Step>> {
+    let tools = SiteTools::install(repo)?;
+    Ok(vec![
+        Step { title: "documentation site", command: tools.build_command() },
+        Step { title: "documentation site tests", command: tools.test_command() },
+    ])
 }
 
 fn steps_before_tests(repo: &Repo, no_torch: bool) -> Vec<Step> {

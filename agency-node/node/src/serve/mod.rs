@@ -3,6 +3,7 @@
 //! If the disk becomes unwritable, only the in-memory state is lost. The node waits for the disk and restarts from its
 //! durable state, as after a power cut.
 
+mod log_targets;
 mod node;
 
 use std::sync::Arc;
@@ -39,7 +40,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     tributary_transport::install_provider();
     let mut lock = dir.lock("serve").map_err(|e| disk::explain(dir.path(), e.into()))?;
     let config = dir.config()?;
-    logs::init(config.log_json);
+    logs::init_with_moved_modules(config.log_json, log_targets::MOVED_MODULES);
     tributary_daemon::fips::check_requirement(config.require_fips)?;
     let metrics = Metrics::new(dir.path());
     let metrics = Arc::new(match &config.tls {

@@ -138,7 +138,7 @@ impl Machine {
         (disk.dead, disk.dies_at, disk.is_revived) = (false, None, true);
         disk.check(&disk.ledger_entries()).unwrap();
         let mut engine = self.federation.revived(0, &disk.durable);
-        for question in stored_jobs(&disk.durable).iter().filter(|job| job.is_question()) {
+        for question in stored_jobs(&disk.durable).iter().filter(|job| job.is_query()) {
             for output in engine.end_interrupted(&now(), question) {
                 if let Output::Persist(record) = output {
                     disk.write(&[Write::Record(&record)]).unwrap();

@@ -129,7 +129,7 @@ fn the_same_bytes_again_are_free_and_noted_once() {
                 Output::Upload { job, upload } => {
                     let messages: Vec<_> = upload.clone().map(|m| m.encode()).collect();
                     uploads.push(messages.clone());
-                    outputs.extend(engine.uploaded(&now(), job));
+                    outputs.extend(engine.confirm_upload(&now(), job));
                     if uploads.len() < 3 {
                         // The aggregator lost what it had and asks once more from the beginning.
                         let turn = UploadTurn { context: upload.context(), first_chunk: 0 };

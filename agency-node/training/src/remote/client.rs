@@ -171,7 +171,7 @@ impl RemoteTrainer {
             Answer::Cache(status) => Response::Cache(status),
             Answer::Sum { length, non_finite, within: unclipped } => {
                 let sum = frame::read_numbers(stream, check_length(length, self.dimension)?)?;
-                Response::Sum(ClippedSum { sum, non_finite, unclipped: unclipped })
+                Response::Sum(ClippedSum { sum, non_finite, unclipped })
             }
             Answer::Numbers { length } => {
                 let limit = rows.saturating_mul(self.outputs).max(self.dimension);

@@ -18,7 +18,7 @@ const FOLDER: &str = "start";
 
 /// A job that is over, with a certified state.
 #[derive(Debug, Clone)]
-pub struct Predecessor {
+pub struct StoredPredecessor {
     /// The job.
     pub job: Job,
     /// The round that the state is the result of.
@@ -48,7 +48,7 @@ pub async fn check_can_continue(
     fairness::gate::check_continuation(store, id, &other, spec).await
 }
 
-impl Predecessor {
+impl StoredPredecessor {
     /// Loads the job `id` with its certified state.
     ///
     /// # Errors
@@ -147,7 +147,7 @@ mod tests {
         let failed = Commit { state: state(JobState::Failed), ..Commit::default() };
         store.commit("old", &failed).await.unwrap();
         assert!(refused("old", &spec).await.contains("no certified round"));
-        let none = Predecessor::load(&store, "old").await.unwrap_err().to_string();
+        let none = StoredPredecessor::load(&store, "old").await.unwrap_err().to_string();
         assert!(none.contains("no certified round"), "{none}");
         let certified = Some(CertifiedState { round: 4, bytes: vec![1, 2], certificate: vec![3] });
         let round = Commit { sum: Some((4, vec![0])), certified, ..Commit::default() };
@@ -160,7 +160,7 @@ mod tests {
         other.data.features.pop();
         assert!(refused("old", &other).await.contains("data.features must be as in job"));
 
-        let found = Predecessor::load(&store, "old").await.unwrap();
+        let found = StoredPredecessor::load(&store, "old").await.unwrap();
         assert_eq!((found.round, &found.state[..]), (4, &[1, 2][..]));
         assert!(found.start().is_err(), "that is not a certificate");
         let [(manifest, text), certificate] = documents(&store, "old").await.unwrap();

@@ -7,7 +7,7 @@
 use tributary_job::JobSpec;
 use tributary_job::query::Person;
 
-use super::{Noise, PreparedQuery, Subject, earlier_query};
+use super::{Noise, PreparedQuery, Subject, find_earlier_query};
 use crate::catalogue::Entry;
 use crate::error::OperationError;
 use crate::jobs::status::JobStatus;

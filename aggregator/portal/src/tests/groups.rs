@@ -3,12 +3,12 @@
 use tributary_control_plane::models::fairness::gate::waive;
 
 use super::*;
-use crate::fixtures::fairness::{actor, add};
+use crate::fixtures::fairness::{actor, add_finished_job};
 
 #[tokio::test]
 async fn pages_show_why_a_model_stays_and_who_let_it_out() {
     let site = Site::start("").await;
-    add(&site.store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
+    add_finished_job(&site.store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let ada = site.enter("researcher/ada").await;
     let files = ["/models/unfair/model.safetensors", "/models/unfair/release.tar"];
     for path in files {

@@ -25,7 +25,7 @@ use tributary_transport::{Member, RevocationSet, Revocations, Role};
 
 use super::*;
 use crate::content::figures::tests::{begun, queued, without_spread};
-use crate::fixtures::catalogue::{enrolled, entitled};
+use crate::fixtures::catalogue::{store_with_agency, card_with_title};
 use crate::request::access::PAGES;
 
 const SCRIPT: &str = "<script>alert(1)</script>";
@@ -50,8 +50,8 @@ impl Site {
     /// Starts a portal with the flights of six agencies, and jobs of `researcher/ada`: `over`, `runs` and `waits`.
     async fn start(settings: &str) -> Self {
         let key = Arc::new(Identity::generate().unwrap());
-        let (folder, store) = enrolled(&key).await;
-        scene::offer(&store, "nih", entitled(&key, SCRIPT)).await;
+        let (folder, store) = store_with_agency(&key).await;
+        scene::offer(&store, "nih", card_with_title(&key, SCRIPT)).await;
         scene::join(&store).await;
         let asked = scene::answered(&store, &key).await;
         let actor = Actor::new(key.clone(), "test");

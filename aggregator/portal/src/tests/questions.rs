@@ -5,7 +5,7 @@ use tributary_store::Commit;
 
 use super::scene::SQL;
 use super::*;
-use crate::fixtures::catalogue::in_seconds;
+use crate::fixtures::catalogue::card_in_seconds;
 use crate::pages::questions::ask::form_url;
 
 const COUNT: &str = "SELECT COUNT(*) AS n FROM flights WHERE dep_delay > 15";
@@ -138,7 +138,7 @@ async fn agencies_with_another_unit_are_named_before_and_beside_the_answer() {
     let place = format!("/answers/{}", site.asked);
     let said = "cards it is s at cdc; min at doe, ed, hud, nih, va";
     assert!(!site.get(&place, &ada).await.contains(said));
-    scene::offer(&site.store, "cdc", in_seconds(&scene::key(2), "cdc")).await;
+    scene::offer(&site.store, "cdc", card_in_seconds(&scene::key(2), "cdc")).await;
     let file = format!("{place}/answer.json");
     for path in [&form_url(COUNT), &place, &file] {
         let page = site.get(path, &ada).await;

@@ -17,7 +17,7 @@ use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
 use super::*;
-use crate::fixtures::catalogue::published;
+use crate::fixtures::catalogue::published_card;
 
 /// The answered query.
 pub(super) const SQL: &str = "SELECT COUNT(*) AS n, AVG(dep_delay) AS late FROM flights";
@@ -54,7 +54,7 @@ pub(super) async fn join(store: &Store) {
         };
         let signing_key = key(i).verifying_key().0;
         store.enrol(&[i; 32], Some(&signing_key), &certificate, 1).await.unwrap().unwrap();
-        offer(store, agency, published(&key(i), agency, "flights")).await;
+        offer(store, agency, published_card(&key(i), agency, "flights")).await;
     }
     let session = |agency: &str| ConnectedAgency {
         agency: agency.into(),

@@ -94,7 +94,7 @@ async fn listen_again(address: SocketAddr) -> TcpListener {
                 tracing::info!(listen = %address, "this process takes connections again");
                 return listener;
             }
-            Err(error) => tracing::warn!(%error, "listening on {address} again"),
+            Err(error) => tracing::warn!(%error, "cannot listen on {address} again"),
         }
         tokio::time::sleep(RENEWAL).await;
     }

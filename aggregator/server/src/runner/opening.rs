@@ -6,7 +6,7 @@ use tributary_control_plane::audit::AuditEvent;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::identity::requesters;
 use tributary_control_plane::jobs::resource_estimate::ResourceEstimate;
-use tributary_control_plane::models::predecessor::Predecessor;
+use tributary_control_plane::models::predecessor::StoredPredecessor;
 use tributary_control_plane::unix_now;
 use tributary_coordinator::bridge::Bridge;
 use tributary_coordinator::{
@@ -75,7 +75,7 @@ async fn begin(
     };
     // Initialising a large model's parameters takes time.
     Ok(blocking(|| {
-        manifest.start = other.as_ref().map(Predecessor::start).transpose()?;
+        manifest.start = other.as_ref().map(StoredPredecessor::start).transpose()?;
         let job = Job::new(manifest)?;
         let (bridge, start, setup) = coordinator_inputs(context, &job, other.as_ref())?;
         let (coordinator, effects) = Coordinator::begin(job, start, setup, initial_time())?;
@@ -168,9 +168,9 @@ fn initial_time() -> Now {
 async fn predecessor(
     context: &Context,
     from_job: Option<&str>,
-) -> Result<Option<Predecessor>, OperationError> {
+) -> Result<Option<StoredPredecessor>, OperationError> {
     match from_job {
-        Some(other) => Predecessor::load(&context.writer.store, other).await.map(Some),
+        Some(other) => StoredPredecessor::load(&context.writer.store, other).await.map(Some),
         None => Ok(None),
     }
 }
@@ -179,7 +179,7 @@ async fn predecessor(
 fn coordinator_inputs(
     context: &Context,
     job: &Job,
-    other: Option<&Predecessor>,
+    other: Option<&StoredPredecessor>,
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
     let (writer, all) = (&context.writer, context.timeouts);
     let timeouts = match job.spec().is_query() {

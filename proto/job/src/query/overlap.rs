@@ -214,7 +214,7 @@ mod tests {
             };
             let heaviest = every_row().iter().map(weight).max().unwrap();
             let given: Vec<_> = tables.iter().map(|(filter, weight)| (filter.as_ref(), *weight)).collect();
-            prop_assert_eq!(super::max_weight(common.as_ref(), &given), heaviest);
+            prop_assert_eq!(max_weight(common.as_ref(), &given), heaviest);
             let all: u64 = given.iter().map(|(_, weight)| weight).sum();
             let found = max_weight_within(hurry, common.as_ref(), &given);
             prop_assert!((heaviest..=all).contains(&found), "{found}, not {heaviest} to {all}");

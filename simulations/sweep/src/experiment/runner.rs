@@ -62,8 +62,7 @@ impl<'a> Runner<'a> {
             (what, None, contest) => format!("{sweep} {what:?} {contest:?}"),
         };
         let tables = one.source.digest(self.written.root())?;
-        let mut parts =
-            vec![tables.as_str(), &name, self.trainer.name(), env!("CARGO_PKG_VERSION")];
+        let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];
         // Masking does not change the sums, so the protocol alone does not change the key.
         let mut usual = conditions.clone();
         (usual.participation, usual.defence) = Default::default();

@@ -7,7 +7,7 @@ use tributary_job::{JobSpec, Operation};
 use tributary_secagg::Identity;
 
 use super::*;
-use crate::consent::{Approval, Decision, judge};
+use crate::consent::{Approval, Decision, judge_job};
 use crate::fixtures::JOB;
 use crate::fixtures::questions::{card_for, card_with};
 use crate::policy::Approval as Rules;

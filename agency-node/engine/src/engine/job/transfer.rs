@@ -39,7 +39,7 @@ impl Transfer {
             ResultQc::decode_verified(certificate, job.roster())?;
             let fits = (pieces(min_bytes)..=pieces(max_bytes)).contains(&(chunk.count as usize));
             if chunk.index != 0 || !fits {
-                return Err(TransferError::PieceCount { count: chunk.count, max_bytes: max_bytes });
+                return Err(TransferError::PieceCount { count: chunk.count, max_bytes });
             }
             let (job, count, certificate) = (chunk.job, chunk.count, certificate.clone());
             *running = Some(Self { job, count, next: 0, bytes: Vec::new(), certificate });

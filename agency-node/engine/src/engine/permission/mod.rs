@@ -16,7 +16,7 @@ use super::{DatasetSource, Engine, Now, Output, StateChange, reply};
 use crate::audit::{self, Event};
 use crate::budget_ledger::JobCost;
 use crate::consent::studies::read_card;
-use crate::consent::{ApprovalBasis, JobCase, Verdict, VersionError, judge, pins};
+use crate::consent::{ApprovalBasis, JobCase, Verdict, VersionError, judge_job, pins};
 use crate::engine::admission::deferral::{Deferral, schema_mismatch};
 use crate::policy::Refusal;
 use crate::policy::RosterTrust;

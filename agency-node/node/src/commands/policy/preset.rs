@@ -74,7 +74,7 @@ impl Preset {
         );
         if self != Self::Strict {
             text += &format!(
-                "\n# Small queries need no steward, until half of the budget is spent within a year.\n\
+                "\n# Small queries need no steward, until a year's spending reaches half of the budget's epsilon.\n\
                  [approval.auto]\n\
                  datasets = {datasets}\n\
                  modes = [\"record\"]\n\

@@ -19,7 +19,7 @@ use crate::consent::VersionError;
 use crate::consent::brief::{BriefInputs, JobBrief};
 use crate::consent::columns::with_derived_columns;
 use crate::consent::studies::read_card;
-use crate::consent::{Consent, Decision, JobCase, RequestRow, Requester, Verdict, judge};
+use crate::consent::{Consent, Decision, JobCase, RequestRow, Requester, Verdict, judge_job};
 use crate::data_dir::DataDir;
 use crate::datasets::records::Records;
 use crate::datasets::version::VersionTracker;

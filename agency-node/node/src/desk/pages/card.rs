@@ -19,7 +19,7 @@ use crate::commands::support::context::read_clock;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
 use crate::desk::service::ceremony::Purpose;
-use crate::desk::service::passkey;
+use crate::desk::service::{passkey, unlock};
 use crate::state::storage::{DatasetRow, Storage};
 
 /// Height of the editor, in lines.
@@ -47,6 +47,7 @@ pub async fn page(Extension(visit): VisitContext, Path(name): Path<String>) -> P
             Some(card) => card.to_toml().map_err(anyhow::Error::from),
             None => card_template(&row),
         };
+        let locked = locked_notice(&visit, &name).await?;
         let main = html! {
             section {
                 h2 { "What others see" }
@@ -57,6 +58,7 @@ pub async fn page(Extension(visit): VisitContext, Path(name): Path<String>) -> P
             }
             section {
                 h2 { @if card.is_some() { "Change it" } @else { "Write one" } }
+                (locked.unwrap_or_default())
                 @match &text {
                     Ok(text) => { (editor_form(&visit, &name, text)) },
                     Err(problem) => { p.problem { "The table cannot be read now: " (format!("{problem:#}")) } },
@@ -114,6 +116,11 @@ async fn apply(visit: &Visit, name: &str, change: &Change, needs_passkey: bool) 
     }
     // Browsers submit CRLF line endings.
     let text = change.text.replace("\r\n", "\n");
+    if let Some(notice) = locked_notice(visit, name).await? {
+        let main = html! { (notice) (editor_form(visit, name, &text)) };
+        let page = PageContent::new(format!("Card of {name}: nothing was published"), main);
+        return Ok(PageContent { status: StatusCode::FORBIDDEN, ..page });
+    }
     let facts = card_facts(&visit.desk.dir, &storage, &row, &now).await.map_err(refused)?;
     let Draft { card, warnings } = match draft_card(&text, facts, &row) {
         Ok(draft) => draft,
@@ -164,6 +171,14 @@ async fn confirmation(
         ),
         Err(page) => Ok(page.main),
     }
+}
+
+/// Why a signed-in steward cannot preview a card, which reads the records. The desk of a link works without a policy.
+async fn locked_notice(here: &Visit, name: &str) -> Result<Option<Markup>, PageContent> {
+    if here.steward.is_none() {
+        return Ok(None);
+    }
+    Ok(unlock::obstacle(here, &here.context().await?, name, &address(name)))
 }
 
 async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageContent> {

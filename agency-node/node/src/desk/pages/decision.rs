@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::{Deserialize, Deserializer};
 use tributary_render::forms::{self, Field};
-use tributary_render::{choice_groups, facts};
+use tributary_render::{checkboxes, facts};
 use zeroize::Zeroizing;
 
 use super::{PageResult, VisitContext, run_blocking, without_command_hint};

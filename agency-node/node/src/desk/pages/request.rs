@@ -17,6 +17,7 @@ use crate::consent::brief::JobBrief;
 use crate::consent::studies::read_terms;
 use crate::desk::PageContent;
 use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::service::unlock;
 
 /// Renders the page.
 pub async fn page(Extension(visit): VisitContext, Path(hash): Path<String>) -> PageResult {
@@ -52,7 +53,12 @@ async fn job_page(visit: &Visit, context: &CommandContext, hash: &str) -> PageRe
     };
     let request = context.request(hash).await.map_err(unknown)?;
     let job = context.parse_job(&request).map_err(refused)?;
-    let TableInspection { rows, warnings } = inspect_table(context, &job);
+    let address = format!("/requests/{}", request.job);
+    let locked = unlock::obstacle(visit, context, &job.spec().dataset, &address);
+    let TableInspection { rows, warnings } = match locked {
+        Some(_) => TableInspection { rows: None, warnings: Vec::new() },
+        None => inspect_table(context, &job),
+    };
     let (brief, state) = (context.brief_with(&job, rows), request_status(context, &request));
     let refusal = context.consent.refusal(&request.job);
     let by_policy = brief.policy.as_ref().map(|why| format!("the policy refuses the job: {why}"));
@@ -68,6 +74,7 @@ async fn job_page(visit: &Visit, context: &CommandContext, hash: &str) -> PageRe
     let main = html! {
         p.lead { (brief.purpose) }
         (status_section(&state, &warnings))
+        (locked.unwrap_or_default())
         @for section in briefs::job_sections(&brief) { (section) }
         (terms)
         (decision::section(visit, context, &subject))

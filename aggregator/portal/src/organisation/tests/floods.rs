@@ -28,7 +28,7 @@ async fn a_sign_in_that_is_played_again_reaches_the_provider_once_and_the_log_se
             .await
             .assert_refused("Sign in again with cookies");
     }
-    assert_eq!(scene.provider.says().redeemed, 1);
+    assert_eq!(scene.provider.responses().redeemed, 1);
     scene
         .sign_in("", json!({"sub": "guest-7", "groups": ["staff"]}))
         .await

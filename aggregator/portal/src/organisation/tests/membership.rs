@@ -178,9 +178,9 @@ async fn an_unknown_email_address_ends_credentials_and_no_work() {
 #[tokio::test]
 async fn a_failure_of_user_info_ends_unconfirmed_credentials_and_no_work() {
     let scene = start("people = { \"bob@example.gov\" = \"auditor\" }").await;
-    scene.provider.says().description["userinfo_endpoint"] =
+    scene.provider.responses().description["userinfo_endpoint"] =
         format!("{}/userinfo", scene.provider.issuer).into();
-    scene.provider.says().user_info.0 = axum::http::StatusCode::SERVICE_UNAVAILABLE;
+    scene.provider.responses().user_info.0 = axum::http::StatusCode::SERVICE_UNAVAILABLE;
     // The token lacks only the address, on which her role does not depend.
     let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let work = submit(&scene, ada.member(), Some("cardio")).await;

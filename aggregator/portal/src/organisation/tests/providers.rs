@@ -11,7 +11,7 @@ use crate::fixtures::sign_in::Key;
 
 async fn start_with(settings: &str, endpoint: &str, path: &str) -> Scene {
     let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
-    scene.provider.says().description[endpoint] = format!("{}{path}", scene.provider.issuer).into();
+    scene.provider.responses().description[endpoint] = format!("{}{path}", scene.provider.issuer).into();
     scene
 }
 
@@ -26,7 +26,7 @@ async fn sign_out(scene: &Scene, session: &str) -> Page {
 async fn groups_come_from_user_info_if_the_token_has_none() {
     let scene = start_with("", "userinfo_endpoint", "/userinfo").await;
     let thin = async |status, body: String| {
-        scene.provider.says().user_info = (status, body);
+        scene.provider.responses().user_info = (status, body);
         scene.sign_in("", json!({"groups": null})).await
     };
     let info =
@@ -131,7 +131,7 @@ async fn signing_out_reaches_the_provider_and_the_next_sign_in_asks_who_is_there
             .assert_contains("tributary-signed-out=; Max-Age=0");
     }
     let scene = Scene::start(WITH_SECRET).await;
-    scene.provider.says().is_away = true;
+    scene.provider.responses().is_unavailable = true;
     scene.get("/sign-out", "").await.assert_contains("you may still be signed in there");
 }
 
@@ -154,7 +154,7 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
     let key = &scene.provider.key;
     assert_eq!(post(&Key::new("first"), "jti", json!("1")).await, 400);
     // While the provider is away, a request that needs its keys is answered with 503.
-    scene.provider.says().is_away = true;
+    scene.provider.responses().is_unavailable = true;
     assert_eq!(post(key, "jti", json!("1")).await, 503);
     assert_eq!(scene.post("/sign-in/logout", "", "logout_token=text").await.status(), 400);
     for (claim, value) in [
@@ -166,7 +166,7 @@ async fn a_logout_token_of_the_provider_ends_the_sessions_of_its_subject() {
     ] {
         assert_eq!(post(key, claim, value).await, 400, "{claim}");
     }
-    scene.provider.says().is_away = false;
+    scene.provider.responses().is_unavailable = false;
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 200);
     assert_eq!(post(key, "jti", json!("1")).await, 200);
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);

@@ -62,7 +62,7 @@ async fn only_a_key_that_the_provider_publishes_now_signs_anybody_in() {
     let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
     let unsigned = |all: &Value| format!("{}.{}.", encoded(&json!({"alg": "none"})), encoded(all));
     signed_by(&scene, unsigned).await.assert_refused("not signed by RSA");
-    scene.provider.says().keys.push(json!({"kty": "oct", "k": URL_SAFE_NO_PAD.encode([7; 32])}));
+    scene.provider.responses().keys.push(json!({"kty": "oct", "k": URL_SAFE_NO_PAD.encode([7; 32])}));
     let shared = EncodingKey::from_secret(&[7; 32]).unwrap();
     let by_hmac = |all: &Value| jsonwebtoken::encode(&Header::default(), all, &shared).unwrap();
     signed_by(&scene, by_hmac).await.assert_refused("not signed by RSA");
@@ -71,10 +71,10 @@ async fn only_a_key_that_the_provider_publishes_now_signs_anybody_in() {
     signed_by(&scene, |all| next.sign(all)).await.assert_refused("no key of the provider");
     signed_by(&scene, |all| first.sign(all)).await.session();
 
-    scene.provider.says().keys = vec![next.public()];
+    scene.provider.responses().keys = vec![next.public()];
     signed_by(&scene, |all| next.sign(all)).await.session();
     signed_by(&scene, |all| first.sign(all)).await.assert_refused("no key of the provider");
-    scene.provider.says().keys[0]["use"] = "enc".into();
+    scene.provider.responses().keys[0]["use"] = "enc".into();
     signed_by(&scene, |all| next.sign(all)).await.assert_refused("no key of the provider");
 }
 
@@ -109,24 +109,24 @@ async fn an_answer_of_the_provider_counts_once_and_in_the_browser_that_asked() {
 #[tokio::test]
 async fn a_provider_that_is_away_or_another_one_is_named() {
     let scene = Scene::start(WITH_SECRET).await;
-    let good = scene.provider.says().description.clone();
+    let good = scene.provider.responses().description.clone();
     for (key, value, says) in [
         ("issuer", "https://other.example", "it calls itself"),
         ("token_endpoint", "ftp://127.0.0.1/token", "token_endpoint is not an https"),
         ("authorization_endpoint", "javascript:1", "authorization_endpoint is not an https"),
     ] {
-        scene.provider.says().description[key] = value.into();
+        scene.provider.responses().description[key] = value.into();
         scene.get("/sign-in", "").await.assert_refused(says);
-        scene.provider.says().description = good.clone();
+        scene.provider.responses().description = good.clone();
     }
-    scene.provider.says().is_away = true;
+    scene.provider.responses().is_unavailable = true;
     scene.get("/sign-in", "").await.assert_refused("cannot be reached");
-    scene.provider.says().is_away = false;
+    scene.provider.responses().is_unavailable = false;
     let (query, cookie) =
         scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
-    scene.provider.says().is_away = true;
+    scene.provider.responses().is_unavailable = true;
     scene.back(&query, &cookie).await.assert_refused("cannot be reached");
-    scene.provider.says().is_away = false;
+    scene.provider.responses().is_unavailable = false;
 
     let secret = scene.folder.path().join("secret");
     tributary_files::save(&secret, b"of last year", true).unwrap();
@@ -141,7 +141,7 @@ async fn a_provider_that_is_away_or_another_one_is_named() {
 async fn the_client_shows_itself_as_the_provider_wants() {
     for (settings, method) in [(WITH_SECRET, "client_secret_post"), ("", "none")] {
         let scene = Scene::start(settings).await;
-        scene.provider.says().description["token_endpoint_auth_methods_supported"] =
+        scene.provider.responses().description["token_endpoint_auth_methods_supported"] =
             json!([method]);
         scene.sign_in("", json!({})).await.session();
     }

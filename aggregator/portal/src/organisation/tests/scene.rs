@@ -35,7 +35,7 @@ impl Scene {
     /// Starts the setup with additional `[sign_in]` settings.
     pub async fn start(settings: &str) -> Self {
         let (provider, key) = (Mock::start().await, Arc::new(Identity::generate().unwrap()));
-        let (folder, store) = crate::fixtures::catalogue::enrolled(&key).await;
+        let (folder, store) = crate::fixtures::catalogue::store_with_agency(&key).await;
         tributary_files::save(&folder.path().join("secret"), SECRET.as_bytes(), true).unwrap();
         let config = format!(
             "listen = \"127.0.0.1:7443\"\nhosts = [\"127.0.0.1\"]\n[portal]\nlisten = \"127.0.0.1:8443\"\n\

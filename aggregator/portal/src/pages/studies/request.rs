@@ -13,7 +13,7 @@ use tributary_control_plane::{catalogue, submission, unix_now};
 use tributary_job::Operation;
 use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_render::forms::{self, Field};
-use tributary_render::{choice_groups, radio_buttons};
+use tributary_render::{checkboxes, radio_buttons};
 use tributary_settings::Mistake;
 use tributary_value::calendar::format_utc_date;
 

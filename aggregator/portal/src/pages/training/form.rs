@@ -13,7 +13,7 @@ use tributary_control_plane::studies::StudyStatus;
 use tributary_job::Operation;
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::MAX_DESCRIPTION_CHARS;
-use tributary_render::choice_groups;
+use tributary_render::checkboxes;
 use tributary_render::forms::Field;
 
 use super::{FILE, FORM, problem_of, review, scope_fields};

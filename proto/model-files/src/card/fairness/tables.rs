@@ -61,7 +61,7 @@ impl Fairness {
                 false => "Without the data of an agency, so the estimate, this gap would change:",
             }
         );
-        let sizes = if is_ranked_only {
+        let sizes = if *is_ranked_only {
             " By how much: of a network the last layer alone was looked at, which tells the order."
         } else {
             ""
@@ -91,7 +91,7 @@ fn build_group_table(figures: &GroupFigures) -> Table {
 
 fn build_attribution_table(attribution: &Attribution) -> Table {
     let Attribution { groups, is_ranked_only, agencies, .. } = attribution;
-    let change = |part: &AgencyPart| if is_ranked_only {
+    let change = |part: &AgencyPart| if *is_ranked_only {
         format_or_unknown(part.change.as_ref(), |change| rank_range(change, agencies))
     } else {
         format_or_unknown(part.change.as_ref(), |Interval { value, low, high }| {

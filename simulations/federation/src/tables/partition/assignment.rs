@@ -196,7 +196,7 @@ fn by_label(
                     given += 1;
                 }
                 // This label is used up.
-                None => sums = self::cumulative_weights(&shares, &piles),
+                None => sums = cumulative_weights(&shares, &piles),
             }
         }
     }

@@ -120,7 +120,7 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     let (mut gap, mut long) = (false, false);
     for (above, line) in lines.iter().copied().enumerate().take(MAX_TITLE_LINES) {
         let text = line.trim_ascii();
-        if let (0, Some(separator)) = (above, self::declared_delimiter(line)) {
+        if let (0, Some(separator)) = (above, declared_delimiter(line)) {
             declared = fixed.or(Some(separator));
             continue;
         }
