@@ -4,7 +4,7 @@
 >>> federation = tributary.connect(identity="ada")          # or tributary.local("DIR"): the same methods on local files
 >>> federation.regress("late ~ distance", "flights", family="logistic", epsilon=1).summary()
 
-A simulation shows the accuracy to expect at an epsilon. Its noise follows from a seed and protects nobody.
+A simulation shows the accuracy to expect at an epsilon. Its noise is derived from a seed and gives no privacy.
 
 >>> model = tributary.fit(frame, target="late", site="carrier", epsilon=2)    # a data frame, or a file
 >>> model.predict_proba(frame)
@@ -15,7 +15,7 @@ A simulation shows the accuracy to expect at an epsilon. Its noise follows from 
 >>> run.model.tensors["layers.0.weight"].shape
 >>> many = tributary.sweep("scenario.toml", "many", seeds=10, vary={"epsilon": [0.5, 1, 2, 4]})
 >>> many.plot("epsilon", "accuracy")
->>> tributary.Run("tributary-demo").privacy                 # what `tributary demo`, `run` and `job finish` have written
+>>> tributary.Run("tributary-demo").privacy                 # results of `tributary demo`, `run` or `job finish`
 
 The command `tributary` (also ``python -m tributary``) comes with this package. Tables need pandas, plots matplotlib and
 arrays numpy: ``pip install "tributary-federated[notebook]"``. They are imported when they are first needed.

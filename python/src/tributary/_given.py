@@ -79,7 +79,7 @@ class Given:
         if self._is_name(value):
             return self._name(value)
         if not self.columns:
-            raise TypeError(f"with a file, {role} is the name of a column, and not a {type(value).__name__}")
+            raise TypeError(f"with a file, {role} must be a column name, not a {type(value).__name__}")
         name = getattr(value, "name", None)
         new = column_of(name if isinstance(name, str) and name.strip() else role, value)
         rows = len(self.columns[0].values)

@@ -21,11 +21,11 @@ OPTION = re.compile(
 
 
 class TributaryWarning(UserWarning):
-    """Something about a table or a model that may make its results wrong."""
+    """A warning about a table or a model that may make the results wrong."""
 
 
 class SimulatedPrivacyWarning(TributaryWarning):
-    """The model has an epsilon, but was trained in a simulation, whose noise protects nobody."""
+    """Warns that a model was trained in a simulation, whose noise gives no privacy despite the stated epsilon."""
 
 
 def warn(texts: Iterable[str], category: type[Warning] = TributaryWarning) -> None:

@@ -28,7 +28,7 @@ SILENCE = 1.0
 
 
 class SimulationError(RuntimeError):
-    """The program failed; the message is what it said."""
+    """The simulator failed. The exception carries its error message."""
 
     def __init__(self, message: str, code: int, folder: Optional[Path] = None) -> None:
         super().__init__(message)
@@ -49,7 +49,7 @@ def find() -> Path:
         if path.is_file():
             return path
     if named:
-        raise FileNotFoundError(f"{VARIABLE} names {named}, which is no file")
+        raise FileNotFoundError(f"{VARIABLE} names {named}, which is not a file")
     raise FileNotFoundError(
         f"the program `{NAME}` is neither in the environment of this package nor beside {sys.executable}: install the "
         f"package with pip, or name a program in {VARIABLE}"
@@ -104,7 +104,7 @@ def call(command: str, file: Path, out: Path, options: Mapping[str, Any], displa
         if code == MISUSED:
             # What follows is about words on a command line, which nobody has typed.
             said = said.split("\n\n")[0]
-            said += f"\nOptions are those of `{NAME} {command} --help`; what job and scenario say is changed in these"
+            said += f"\nOptions are those of `{NAME} {command} --help`; change other settings in the job or scenario"
         how = signal.Signals(-code).name if code < 0 else f"code {code}"
         raise SimulationError(said or f"`{NAME} {command}` ended with {how}", code, out)
 

@@ -60,7 +60,7 @@ def _value(value: Any, spread: bool = False) -> str:
     if hasattr(value, "forward"):
         name = type(value).__name__
         raise TypeError(f"a job's model is what tributary.export(module, example) returns, and not the module {name}")
-    raise TypeError(f"a scenario has texts, numbers, lists and dictionaries, and not {value!r}")
+    raise TypeError(f"a scenario may contain strings, numbers, lists and dictionaries, not {value!r}")
 
 
 def _text(text: str) -> str:

@@ -47,7 +47,7 @@ def seed_settings(seed: Any) -> dict[str, int]:
     draw = getattr(seed, "integers", None) or getattr(seed, "randint", None)
     number: Any = draw(0, 2**31 - 1) if draw else seed
     if not isinstance(number, numbers.Integral) or not 0 <= int(number) < 2**63:
-        raise ValueError(f"a seed is a whole number from 0, or a random generator of numpy, and not {seed!r}")
+        raise ValueError(f"a seed must be a non-negative integer or a NumPy random generator, not {seed!r}")
     return {"seed": int(number), "training.seed": int(number)}
 
 

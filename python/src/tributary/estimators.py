@@ -56,7 +56,7 @@ USABLE_NAME = re.compile(r"\S(.{0,58}\S)?")
 
 
 class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
-    """What classifier and regressor share: reading ``X``, running the simulation and applying its model."""
+    """Base class of the estimators, which reads ``X``, runs the simulation and applies the model."""
 
     def __init__(
         self,
@@ -181,7 +181,7 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
     def _settings(self, own: Mapping[str, Any]) -> dict[str, Any]:
         """The parameters as settings of job and scenario."""
         if self.epsilon is not None and not (isinstance(self.epsilon, numbers.Real) and 0 < self.epsilon < numpy.inf):
-            raise ValueError(f"epsilon is a positive number, or None for no differential privacy, and not {self.epsilon!r}")
+            raise ValueError(f"epsilon must be a positive number, or None for no differential privacy, not {self.epsilon!r}")
         named = {"depth": self.depth, "learning_rate": self.learning_rate, "delta": self.epsilon and self.delta}
         settings = {_settings.SHORTCUTS[name]: value for name, value in named.items()}
         settings["training.rounds"] = self.rounds
@@ -205,21 +205,22 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
 class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore[misc]
     """A classifier that a simulated federation trains on all rows it is given.
 
-    The noise of a simulation follows from its seed and protects nobody. The estimator shows the accuracy that a real
-    federation would reach at this epsilon.
+    The noise of a simulation is derived from its seed and gives no privacy. The estimator shows the accuracy that a
+    real federation would reach at this epsilon.
 
-    ``X`` is an array, a frame of pandas or polars, an Arrow table or a dictionary of columns. It may have missing values.
-    Columns of texts and categorical columns are categories; all others are numbers.
+    ``X`` is an array, a frame of pandas or polars, an Arrow table or a dictionary of columns. It may have missing
+    values. String and categorical columns become categorical features; all others are numeric.
 
     Args:
-        epsilon: The differential privacy that is simulated, for each record or person; ``None`` for none.
-        delta: Its delta. This and the next four follow from the table if they are ``None``.
+        epsilon: The simulated epsilon per record or person. ``None`` disables differential privacy.
+        delta: The delta of the guarantee. This and the next four arguments are chosen from the table if they are
+            ``None``.
         family: ``"trees"`` or ``"mlp"``.
         rounds: Training rounds.
-        depth: Levels of a tree.
+        depth: The depth of each tree.
         learning_rate: The size of each round's step.
-        class_weight: Weights by label, or ``"balanced"``. Predicted probabilities move with them.
-        settings: Any keys of job and scenario, such as ``{"partition.agencies": 20}``.
+        class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
+        settings: Overrides of job and scenario settings, such as ``{"partition.agencies": 20}``.
         random_state: The seed of the split into agencies, the trees and the noise. ``None`` is a fixed seed.
 
     Attributes:
@@ -265,7 +266,7 @@ class FederatedClassifier(ClassifierMixin, _FederatedEstimator):  # type: ignore
         Args:
             X: The features.
             y: The label of each row.
-            site: The agency of each row. Left out, five agencies share the rows at random.
+            site: The agency of each row. By default, rows are split randomly among five agencies.
             person: The person of each row, where people have several rows.
         """
         features = self._features(X, reset=True)
@@ -311,7 +312,7 @@ class FederatedRegressor(RegressorMixin, _FederatedEstimator):  # type: ignore[m
     """A regressor with squared error that a simulated federation trains on all rows it is given.
 
     Inputs, parameters and attributes are those of ``FederatedClassifier``, without the classes and their weights. The
-    noise of a simulation protects nobody.
+    noise of a simulation gives no privacy.
     """
 
     def __sklearn_tags__(self) -> Any:
@@ -331,7 +332,7 @@ class FederatedRegressor(RegressorMixin, _FederatedEstimator):  # type: ignore[m
         return self
 
     def predict(self, X: Any) -> NDArray[numpy.float64]:
-        """The expected number for each row."""
+        """Returns the predicted value for each row."""
         return self._answers(X)
 
 
@@ -371,7 +372,7 @@ def _types(columns: Sequence[Column]) -> dict[str, list[str]]:
     varying = {column.name for column in columns if _varies(column)}
     for column in columns:
         if not column.is_category and column.holds_dates():
-            raise TypeError(f"column {column.name!r} holds dates or times: make numbers of them, such as an age or a month")
+            raise TypeError(f"column {column.name!r} holds dates or times: convert to numbers, such as an age or a month")
         if varying and column.name not in varying:
             types["ignore"].append(column.name)
         else:
@@ -386,7 +387,7 @@ def _varies(column: Column) -> bool:
 
 def _role_column(role: str, values: Any, table: Sequence[Column]) -> Column:
     if isinstance(values, str):
-        raise TypeError(f"{role} has a value for each row, as in {role}=frame[{values!r}], and is not a column's name")
+        raise TypeError(f"{role} needs a value for each row, as in {role}=frame[{values!r}], not a column name")
     column = column_of(unused_name(role, table), values)
     if len(column.values) != len(table[0].values):
         raise ValueError(f"{role} has {len(column.values)} values, and X has {len(table[0].values)} rows")

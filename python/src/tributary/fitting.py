@@ -35,7 +35,7 @@ MAX_NOTES_PER_TOPIC = 10
 class Fitted:
     """A model that a simulated federation has trained, with its run. A pickle of it contains both.
 
-    The noise of a simulation protects nobody: treat the model as you treat the table.
+    The noise of a simulation gives no privacy, so the model is as sensitive as the table.
     """
 
     #: The run: ``run.rounds``, ``run.privacy``, ``run.model`` and all other results.
@@ -53,12 +53,12 @@ class Fitted:
 
     @property
     def report(self) -> Path:
-        """The page with all figures, for a browser."""
+        """The run's HTML report."""
         return self.run._path("report.html")
 
     @property
     def job(self) -> Path:
-        """The job, to change or to simulate again.
+        """The job file, which you can edit or simulate again.
 
         Its bounds, category values and classes were read from the table, and epsilon does not cover them. Replace them
         with public ones before you submit it to real agencies.
@@ -66,7 +66,7 @@ class Fitted:
         return self.run._path(f"{GIVEN}/job.toml")
 
     def predict(self, table: Table, **more: Any) -> NDArray[Any]:
-        """The most probable label of each row, or the number that is expected.
+        """Returns the most probable label of each row, or the predicted value of a regression.
 
         Arguments are those of ``Model.predict``. An array has the columns that ``fit`` was given, with or without the
         target.
@@ -131,7 +131,7 @@ def fit(
     progress: bool = True,
     **more: Any,
 ) -> Fitted:
-    """Trains a model in a simulated federation, from a table and the name of what is to be predicted.
+    """Trains a model in a simulated federation, from a table and its target column.
 
     It prints what it decided about the table, with the argument that changes each decision.
 
@@ -139,19 +139,18 @@ def fit(
         table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Categorical
             columns stay categories, and durations become days. A file is CSV, JSON lines or fixed-width text (each also in
             gzip or zip), Parquet, Excel or, with pyreadstat installed, one of SAS, Stata or SPSS.
-        target: The column to predict: two values, several, numbers, or how often something happened. With a table in
-            memory this, ``duration``, ``site``, ``person`` and ``exposure`` may also be the values themselves.
-        duration: The column that says how long each row was followed, where the target says whether something happened by
-            then. Predicted is the probability that it does.
-        site: The column that says whose records these are: each value is an agency. Left out, five agencies share the
-            rows at random.
-        person: The column that says which person a row belongs to, where people have several rows.
-        epsilon: The differential privacy that is simulated, for each record or person; ``None`` for none. The noise
-            follows from the seed and protects nobody: it shows the accuracy that a real federation would reach.
+        target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory this,
+            ``duration``, ``site``, ``person`` and ``exposure`` may also be the values themselves.
+        duration: The column with each row's follow-up time, if the target is an event indicator. The model then
+            predicts the probability of the event.
+        site: The column that identifies each row's agency. By default, rows are split randomly among five agencies.
+        person: The column that identifies each row's person, if people have several rows.
+        epsilon: The simulated epsilon per record or person. ``None`` disables differential privacy. The noise is
+            derived from the seed and gives no privacy: it shows the accuracy that a real federation would reach.
         family: The model family.
-        kind: What the target is if it could be several things: ``"classes"``, ``"number"`` or ``"count"``.
-        exposure: Of a count, the column that says how long, or how much, was counted.
-        positive: Of two labels, the one that comes second in ``classes_``.
+        kind: The type of the target, if it is ambiguous: ``"classes"``, ``"number"`` or ``"count"``.
+        exposure: For a count target, the column with the exposure, such as the time or population observed.
+        positive: The positive label of a binary target, which comes second in ``classes_``.
         event: With ``duration``, the label that means that the event happened.
         keep: Columns to read although they would be left out.
         ignore: Columns to leave out.
@@ -167,21 +166,21 @@ def fit(
         member: The file to read in a zip archive that has several.
         layout: For fixed-width text, a CSV file with the columns ``name``, ``start`` and ``end`` or ``width``.
         lines_above: The number of lines or rows above the header, where it is not found automatically.
-        class_weight: Weights by label, or ``"balanced"``. Predicted probabilities move with them.
+        class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
         seed: The seed of the split into agencies, the trees and the noise. ``random_state`` is another name for it.
-        settings: Any keys of job and scenario, such as ``{"evaluation.every": 5}``. ``None`` removes one.
+        settings: Overrides of job and scenario settings, such as ``{"evaluation.every": 5}``. ``None`` removes one.
         out: Results folder; files of an earlier run in it are replaced, and models from earlier calls stay as they are.
-            Left out, it is a temporary one. Its folder ``from-python`` has the job.
-        progress: Whether to show how far it is, and notes. Decisions and warnings are always shown.
+            The default is a temporary folder. The subfolder ``from-python`` has the job.
+        progress: Whether to show progress and notes. Decisions and warnings are always shown.
         more: The settings ``depth``, ``learning_rate``, ``trees_per_round``, ``hidden``, ``intervals``, ``clip_norm``,
             ``delta``, ``sampling_rate``, ``max_records_per_person`` and ``test_share``, and options of ``simulate run``,
             such as ``rounds=200``.
 
-    A fifth of the rows (``test_share``) is held out to measure the model. After an interruption the same call goes on where
-    it was.
+    A fifth of the rows (``test_share``) is held out for evaluation. After an interruption the same call resumes the
+    run.
 
     Raises:
-        SimulationError: With what the program says.
+        SimulationError: If the simulator fails.
     """
     if seed is not None and random_state is not None:
         raise TypeError("seed and random_state are the same setting: give one of them")

@@ -54,11 +54,11 @@ class Model:
         return names
 
     def predict(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
-        """The probability of the label's positive value for each row; one for each class if there are several.
+        """Returns each row's probability of the positive label or, for a multiclass model, of each class.
 
-        Of a time to an event it is the probability that this comes by the end of the last interval. Where the label is a
-        number it is that number, and of a count how many are to be expected: in the row's exposure, if the model knows
-        exposures and the table has them, otherwise in an exposure of 1.
+        A time-to-event model returns the probability that the event occurs by the end of the last interval. A
+        regression model returns the predicted value. A count model returns the expected count for the row's exposure if
+        both the model and the table have exposures, and otherwise for an exposure of 1.
 
         Args:
             table: A file, a frame of pandas or polars, an Arrow table or a dictionary of columns. It needs the columns
@@ -69,16 +69,16 @@ class Model:
         model's range or mostly unknown to it.
 
         Raises:
-            SimulationError: With what the program says.
+            SimulationError: If the prediction command fails.
         """
         rows = self._call(table, more)
         return rows[:, 0] if rows.shape[1] == 1 else rows
 
     def inputs(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
-        """The model's inputs for each row, ``[rows, inputs]``: scaled as in training, to the last bit.
+        """Returns the model's inputs, ``[rows, inputs]``, scaled exactly as in training.
 
-        A module that ``tributary.load`` has filled reads them, too; only numbers that choose rows of an
-        ``nn.Embedding`` are scaled to 0 to 1 here. Arguments are those of ``predict``.
+        A module from ``tributary.load`` accepts these inputs, except that the indices of an ``nn.Embedding`` are scaled to
+        the range 0 to 1 here. The arguments are those of ``predict``.
         """
         return self._call(table, {"inputs": True, **more})
 
@@ -88,9 +88,9 @@ class Model:
         >>> booster, inputs = model.to_xgboost(frame)
         >>> shap.TreeExplainer(booster)(inputs)
 
-        Cells are read as by ``predict``, whose arguments these are. A category becomes the index of its value in the
-        job's list, and an unknown value NaN. Characters that XGBoost refuses in names are replaced, and a column whose
-        numbers are too large for 32 bits is shifted, as its name then says. Needs xgboost and pandas.
+        The arguments and the parsing of cells are those of ``predict``. A category becomes the index of its value in
+        the job's list, and an unknown value NaN. Characters that XGBoost refuses in names are replaced, and a column
+        whose numbers are too large for 32 bits is shifted, as its name then says. Needs xgboost and pandas.
         """
         import pandas
         import xgboost
@@ -101,7 +101,7 @@ class Model:
         return booster, pandas.DataFrame(rows, index=index, columns=list(booster.feature_names or []))
 
     def importances(self) -> dict[str, float]:
-        """Of boosted trees, each column's share of the total gain of all splits, as XGBoost computes it from the export."""
+        """For boosted trees, each column's share of the total gain of all splits, as XGBoost computes it from the export."""
         content, _ = self._booster({name: [None] for name in self.columns}, {}, quiet=True)
         gains = [0.0] * len(self.columns)
         for tree in json.loads(content)["learner"]["gradient_booster"]["model"]["trees"]:
@@ -111,9 +111,9 @@ class Model:
         return {name: gain / total for name, gain in zip(self.columns, gains)}
 
     def numbers(self, answers: Union[NDArray[Any], torch.Tensor]) -> pandas.DataFrame:
-        """Answers of a regression or an autoencoder in the units of their columns. Needs pandas.
+        """Returns the outputs of a regression or an autoencoder in the units of their columns. Needs pandas.
 
-        Raises ``ValueError`` if the model has learned a label.
+        Raises ``ValueError`` if the model predicts a label.
         """
         import numpy
         import pandas
@@ -132,7 +132,7 @@ class Model:
         return pandas.DataFrame(told)
 
     def state_dict(self) -> dict[str, torch.Tensor]:
-        """The parameters as PyTorch's modules load them. Needs torch."""
+        """Returns the parameters as a PyTorch state dictionary. Needs torch."""
         import torch
 
         return {name: torch.from_numpy(array.copy()) for name, array in self.tensors.items()}
@@ -149,12 +149,12 @@ class Model:
 
     def _file(self) -> Path:
         if self.path is None:
-            raise ValueError("this model was not read from a file, which is what the program predicts with")
+            raise ValueError("this model was not read from a file, and prediction needs the model file")
         return self.path
 
 
 def load_model(path: Union[str, os.PathLike[str]]) -> Model:
-    """Reads ``model.safetensors`` or a results folder that has it, or what ``aggregator model export`` wrote.
+    """Reads ``model.safetensors`` or its results folder, or the output of ``aggregator model export``.
 
     Raises ``ValueError`` if the file is damaged or of another format.
     """

@@ -30,12 +30,12 @@ MAX_KEPT_BYTES = 256 << 20
 
 
 class Run:
-    """What a run left in its results folder. Files are read when they are first asked for.
+    """The results folder of a run. Files are read on first access.
 
     A run that ``simulate`` or ``fit`` has returned keeps copies of these files, so it still has its own results after a
     later run has replaced them in the folder, and after pickling.
 
-    Nothing is verified here: that is what ``simulate verify --run FOLDER`` does.
+    This class does not verify the results; use ``simulate verify --run FOLDER`` for that.
     """
 
     _copies: Optional[dict[str, bytes]] = None
@@ -54,12 +54,12 @@ class Run:
 
     @cached_property
     def summary(self) -> dict[str, Any]:
-        """The figures of the run: ``summary.json``."""
+        """The run's metrics, from ``summary.json``."""
         return self._json("summary.json")
 
     @cached_property
     def statement(self) -> dict[str, Any]:
-        """The privacy statement with everything that it can be recomputed from."""
+        """The privacy statement, with all inputs that are needed to recompute it."""
         return self._json("privacy-statement.json")
 
     @cached_property
@@ -69,11 +69,11 @@ class Run:
 
     @cached_property
     def rounds(self) -> pandas.DataFrame:
-        """One line for each certified round.
+        """A data frame with one row for each certified round.
 
-        ``round`` counts from 0, the round of the statistics included; ``survivors`` and ``dropped`` are lists of
-        agencies; ``epsilon`` is what all rounds so far cost. Columns that begin with ``test_`` are the model's quality
-        on the test table, in the rounds after which it was measured.
+        ``round`` counts from 0, including the statistics round; ``survivors`` and ``dropped`` are lists of agencies;
+        ``epsilon`` is the cumulative privacy cost. Columns that begin with ``test_`` are the model's metrics on the
+        test table, in the rounds after which it was measured.
         """
         columns = ["round", "operation", "attempt", "survivors", "dropped", "bytes_up", "millis"]
         spent = self.summary["epsilon_by_round"]
@@ -90,9 +90,9 @@ class Run:
 
     @cached_property
     def curve(self) -> pandas.DataFrame:
-        """The model's quality on the test table as it learned: one line for each time that it was measured.
+        """The learning curve, with one row for each evaluation on the test table.
 
-        ``round`` is after how many rounds that was, and ``epsilon`` what these cost.
+        ``round`` is the number of rounds completed, and ``epsilon`` is their cumulative privacy cost.
         """
         spent = [0.0, *self.summary["epsilon_by_round"]]
         points = self.summary["learning_curve"]
@@ -101,11 +101,11 @@ class Run:
 
     @cached_property
     def evaluations(self) -> pandas.DataFrame:
-        """One line for each round that measured the model on the agencies' held-out records; empty if none did.
+        """One row for each round that measured the model on the agencies' held-out records; empty if none did.
 
-        Of each figure there is its value and, as ``_low`` and ``_high``, its 95 % interval. Where the label is a number or
-        a count, ``explained`` is R squared or the explained deviance, and ``absolute`` the mean absolute error in standard
-        deviations of the label.
+        Each metric has its 95 % interval in the columns that end in ``_low`` and ``_high``. Where the label is a number
+        or a count, ``explained`` is R squared or the explained deviance, and ``absolute`` the mean absolute error in
+        standard deviations of the label.
         """
         lines = []
         for point in self.summary.get("evaluations", []):

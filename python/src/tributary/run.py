@@ -29,23 +29,24 @@ def simulate(
     """Runs a whole federation on this machine and returns its results.
 
     Args:
-        scenario: The file, or a dictionary with the same keys. In that ``job`` may be a dictionary, too, and the
-            ``table`` of a ``partition`` a data frame: they are written into the folder ``from-python`` of the results,
-            where ``simulate run`` finds them.
-        out: Results folder; files of an earlier run in it are replaced. Left out, it is a temporary one, which goes
-            when Python ends.
-        rounds: Training rounds, in place of what scenario and job say.
-        protocol: ``"sums"`` or ``"full"``: whether all of secure aggregation is computed. The model is the same.
-        cluster: A cluster of Dask, its client or address: its workers train what needs libtorch.
-        progress: Whether to show how far it is: a bar where tqdm is installed, in a notebook and on a terminal.
+        scenario: The file, or a dictionary with the same keys. In a dictionary, ``job`` may be a dictionary, too, and
+            the ``table`` of a ``partition`` a data frame: they are written into the folder ``from-python`` of the
+            results, where ``simulate run`` finds them.
+        out: Results folder; files of an earlier run in it are replaced. The default is a temporary folder, which is
+            removed when Python exits.
+        rounds: The number of training rounds, which overrides the scenario and the job.
+        protocol: ``"full"`` runs the whole secure aggregation protocol, and ``"sums"`` computes only the sums. The
+            model is the same.
+        cluster: A Dask cluster, client or address. Its workers train the models that need libtorch.
+        progress: Whether to show progress. With tqdm installed, this is a bar in a notebook or a terminal.
         more: Further options of ``simulate run``, such as ``trainer="reference"``, or ``assets="folder"`` with the
             tokenizer and base model that a job names.
 
-    Interrupting the call ends the simulation; what it had written is then no results folder. The same call again goes on
-    from the last round that was kept: its result is that of a run without interruption.
+    Interrupting the call stops the simulation and leaves the results folder incomplete. Repeating the call resumes from
+    the last saved round, and gives the same result as an uninterrupted run.
 
     Raises:
-        SimulationError: With what the program says.
+        SimulationError: If the simulator fails.
     """
     options = {"rounds": rounds, "protocol": protocol, **more}
     return run_scenario(scenario, _scenario.folder(out), options, display(progress), cluster)

@@ -1,4 +1,4 @@
-"""Many simulations that differ in some settings and the seed, and what they come to."""
+"""Sweeps, which run simulations over a grid of settings and seeds, and their results."""
 
 from __future__ import annotations
 
@@ -44,20 +44,21 @@ def sweep(
 
     Args:
         scenario: As for ``simulate``. It may list values itself, in ``[[vary]]``.
-        out: Results folder. Finished runs are kept there, and the same call goes on where it was interrupted. Left
-            out, it is a temporary one, which goes when Python ends.
-        seeds: Runs of each combination, or a list of their seeds; 3 runs unless the scenario says otherwise.
-        jobs: Runs at a time.
+        out: Results folder. Finished runs are kept there, and the same call resumes an interrupted sweep. The default
+            is a temporary folder, which is removed when Python exits.
+        seeds: The number of runs of each combination, or a list of their seeds; 3 runs unless the scenario says
+            otherwise.
+        jobs: The number of concurrent runs.
         vary: Settings with a value or a list of them, such as ``{"mode": "record", "training.rounds": 40}``; or several
-            such dictionaries, whose combinations come one after the other. Takes the place of the scenario's own lists.
-        progress: Whether to show how far it is.
+            such dictionaries, whose combinations are concatenated. This overrides the scenario's own lists.
+        progress: Whether to show progress.
         more: Further options of ``simulate sweep``, such as ``quick=True``.
 
-    Combinations that no federation can train, such as an epsilon that cannot be reached, are named before any run and left
-    out.
+    Combinations that no federation can train, such as an epsilon that cannot be reached, are reported before the first
+    run and skipped.
 
     Raises:
-        SimulationError: With what the program says. If some runs failed, the others are in ``Sweep(error.folder)``.
+        SimulationError: If the simulator fails. If only some runs failed, the others are in ``Sweep(error.folder)``.
     """
     folder = _scenario.folder(out)
     own: dict[str, Any] = {}
@@ -71,7 +72,7 @@ def sweep(
     if own and not isinstance(scenario, Mapping):
         written = folder / _scenario.GIVEN / "sweep.toml"
         if written.exists() and file.exists() and written.samefile(file):
-            raise ValueError(f"{file} would be replaced: take another folder for the results")
+            raise ValueError(f"{file} would be replaced: choose another folder for the results")
         file = _scenario.write(written, {"scenario": file.absolute(), **own})
     earlier_table = _file_version(folder / RUNS)
     try:
@@ -110,7 +111,7 @@ def _forget_runs(folder: Path) -> None:
 
 
 class Sweep:
-    """What a sweep left in its results folder."""
+    """The results folder of a sweep."""
 
     def __init__(self, folder: AnyPath) -> None:
         self.folder = Path(folder)
@@ -122,29 +123,29 @@ class Sweep:
 
     @cached_property
     def runs(self) -> pandas.DataFrame:
-        """One line for each run.
+        """A data frame with one row for each run.
 
-        ``what`` is ``federated`` or what was compared, ``mode`` the privacy mode or algorithm, ``target`` the epsilon
-        that was asked for, and ``epsilon`` that of the plan.
+        ``what`` is ``federated`` or the name of a baseline, ``mode`` the privacy mode or algorithm, ``target`` the
+        requested epsilon, and ``epsilon`` that of the plan.
 
-        ``run`` is its number in ``rounds.parquet``, and ``name`` that of its file in the folder ``cells``.
+        ``run`` is the run's number in ``rounds.parquet``, and ``name`` that of its file in the folder ``cells``.
         """
         return self._read(RUNS)
 
     @cached_property
     def table(self) -> pandas.DataFrame:
-        """One line for each combination, which ``label`` names in a few words; other columns are those of ``runs``.
+        """One row for each combination, which ``label`` names in a few words; other columns are those of ``runs``.
 
-        Of each figure there is its mean over the seeds and, as ``_low`` and ``_high``, the 95 % interval of that mean.
+        Each metric is a mean over the seeds, with its 95 % interval in the columns that end in ``_low`` and ``_high``.
         """
         return self._read(MEANS)
 
     def plot(self, x: str = "epsilon", y: Optional[str] = None, ax: Optional[Axes] = None) -> Axes:
-        """Draws a figure of ``table`` with its intervals against a setting. Needs matplotlib.
+        """Plots a metric of ``table``, with its intervals, against a setting. Needs matplotlib.
 
-        A setting goes by the name that it has in ``vary``. The figure is the accuracy if none is named; what a model
-        explains whose label is a number or a count (R squared or deviance), or the squared error of other regressions.
-        What does not have the setting, such as a model without privacy, is a horizontal line.
+        Name the setting as in ``vary``. The default metric is R squared or the explained deviance for a numeric or count
+        label, the squared error for other regressions, and otherwise the accuracy. A result without the setting, such as a
+        model without privacy, is drawn as a horizontal line.
         """
         table, runs = self.table, self.runs
         # The names of runs with one mean differ in the seed alone.
@@ -185,9 +186,9 @@ class Sweep:
         return ax
 
     def to_mlflow(self, experiment: Optional[str] = None) -> None:
-        """Logs each run with its settings, figures and learning curve into MLflow, where that is installed.
+        """Logs each run's settings, metrics and learning curve to MLflow. Needs mlflow.
 
-        ``experiment`` is made if it is not there; left out, it is MLflow's active one.
+        ``experiment`` is created if it does not exist. The default is MLflow's active experiment.
         """
         import mlflow
 

@@ -34,7 +34,7 @@ DOCUMENT_FILES = ("model-card.md", "model-card.json", "privacy-statement.json")
 class Tuned:
     """A language model whose LoRA adapters a simulated federation has trained.
 
-    The noise of a simulation protects nobody: treat the model as you treat the texts.
+    The noise of a simulation gives no privacy, so the model is as sensitive as the texts.
     """
 
     #: The run: ``run.summary``, ``run.rounds``, ``run.privacy`` and all other results.
@@ -54,7 +54,7 @@ class Tuned:
         Args:
             prompt: A question or the beginning of a text; a list of messages for a model of conversations; or a
                 dictionary with a text for each column of the job's prompt.
-            max_new_tokens: The most tokens to write.
+            max_new_tokens: The maximum number of tokens to generate.
             temperature: 0 takes the most probable token, and 1 samples from the model's distribution.
             seed: The seed of that sampling.
 
@@ -110,18 +110,18 @@ def tune(
     Args:
         texts: A table file, a folder of documents, a data frame, or a list of dictionaries or of texts.
         base: The model's name on the Hugging Face hub, or its folder.
-        target: The column that is learned: conversations, answers or whole texts. The usual names, such as ``messages``,
-            ``completion`` and ``text``, are found without it.
-        prompt: What precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.
-        site: The column that says whose records these are: each value is an agency. Left out, five agencies share the
-            rows at random. The subfolders of a folder are its column ``label``.
+        target: The column to train on: conversations, answers or whole texts. The usual names, such as ``messages``,
+            ``completion`` and ``text``, are detected automatically.
+        prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.
+        site: The column that identifies each row's agency. By default, rows are split randomly among five agencies. For
+            a folder of documents, the subfolder names form the column ``label``.
         person: The column that identifies persons, where these are to be protected instead of rows.
-        epsilon: The differential privacy that is simulated; ``None`` for none.
-        context: The tokens of a record. Longer ones are cut, and a warning says how many.
+        epsilon: The simulated epsilon. ``None`` disables differential privacy.
+        context: The maximum number of tokens per record. Longer records are truncated, and a warning says how many.
         rank: The rank of the adapters.
         seed: The seed of the split into agencies, the adapters and the noise.
-        settings: Any keys of job and scenario, such as ``{"training.learning_rate": 0.001}``.
-        out: The results folder. Left out, it is a temporary one, which is removed when Python ends.
+        settings: Overrides of job and scenario settings, such as ``{"training.learning_rate": 0.001}``.
+        out: The results folder. The default is a temporary folder, which is removed when Python ends.
         progress: Whether to show progress and notes. Warnings are always shown.
         more: ``learning_rate``, ``clip_norm``, ``delta``, ``sampling_rate``, ``test_share``, and options of
             ``tributary run``, such as ``rounds=20``.
@@ -129,7 +129,7 @@ def tune(
     A fifth of the rows (``test_share``) is held out to measure the model.
 
     Raises:
-        SimulationError: With what the program says.
+        SimulationError: If the simulator fails.
     """
     shortcuts = {key: more.pop(name, None) for name, key in _settings.SHORTCUTS.items()}
     changes = {

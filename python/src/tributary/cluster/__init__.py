@@ -1,8 +1,7 @@
-"""Simulations whose networks a Dask cluster trains.
+"""Runs the training of a simulation on a Dask cluster.
 
-`simulate` starts a program for what needs libtorch, and sends it calls over a socket. Here such programs run on the
-workers of a cluster, and the calls travel to them. A call carries all that its answer depends on, so any worker can
-answer it, again if need be.
+For models that need libtorch, `simulate` sends calls to a trainer program over a socket. This package runs the trainers on
+the cluster's workers and forwards the calls. Each call is self-contained, so any worker can serve or retry it.
 """
 
 from __future__ import annotations
@@ -20,11 +19,11 @@ if TYPE_CHECKING:
 
 @contextmanager
 def trainers(cluster: Optional[AnyCluster]) -> Iterator[dict[str, Any]]:
-    """Options with which `simulate` has networks trained by a cluster, one for each thread of its workers.
+    """Provides the options that make `simulate` train on a cluster, with one trainer per worker thread.
 
     Raises:
         ImportError: If Dask is not installed.
-        RuntimeError: If there is no worker yet, or one without the trainer program.
+        RuntimeError: If there is no worker yet, or a worker lacks the trainer program.
     """
     if cluster is None:
         yield {}

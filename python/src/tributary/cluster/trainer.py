@@ -18,7 +18,7 @@ from .frames import Frame
 
 NAME = "tributary-trainer"
 #: What it means that a program ends as the dynamic linker does.
-WITHOUT_LIBRARY = 'for want of libtorch: pip install "tributary-federated[torch]"'
+WITHOUT_LIBRARY = 'because libtorch is missing: pip install "tributary-federated[torch]"'
 
 
 def find() -> Path:
@@ -73,6 +73,6 @@ class Trainer:
             pass
         if answer is None:
             status = self._program.wait()
-            why = WITHOUT_LIBRARY if status == 127 else "for want of memory or as the log of this worker says"
+            why = WITHOUT_LIBRARY if status == 127 else "possibly out of memory: see this worker's log"
             raise RuntimeError(f"{socket.gethostname()}: {NAME} ended with status {status}, {why}")
         return answer

@@ -1,4 +1,4 @@
-"""Networks of researchers' own: from a PyTorch module to a job, and back into the module.
+"""Exports a custom PyTorch module to a job, and loads the trained parameters back into the module.
 
 PyTorch is imported when one of these functions needs it.
 """
@@ -33,23 +33,24 @@ def export(
     microbatch: int = MICROBATCH,
     base: Union[str, os.PathLike[str], None] = None,
 ) -> Network:
-    """Turns a module into steps that a job can hold, and compares its answers with theirs.
+    """Converts a module to a job's computation graph, and checks that both give the same outputs.
 
     Args:
-        module: Answers a batch of records with a logit for each class (one if there are two), with the logarithm of
-            the hazard in each interval, or with the numbers of ``target``.
+        module: Maps a batch of records to one logit per class (a single logit for two classes), to the log hazard of
+            each interval, or to the values of ``target``.
         example: One record, as ``forward`` reads it in a batch of one. A record's features fill the inputs in order.
-            Whole numbers are rows of a table: the job has a block of columns from 0 to the table's last row.
-        picture: Height, width and channels, where the job's columns are the pixels of an image, the channels of each
-            together, as those of a folder of images are. ``forward`` reads ``[1, channels, height, width]``.
-        text: Whether whole numbers are the tokens of a text.
-        intervals: Ends of the intervals, where times to an event are learned.
-        target: What the answer has to come close to in the place of a label: ``"features"``, the job's features behind
-            those that the module reads (a regression), or ``"inputs"``, what it has read (an autoencoder).
-        microbatch: Records that a node computes at a time: its memory, not the result.
-        base: The public model that the module's trained weights came from: its name on the model hub, a folder or a file
-            of safetensors. What has no gradient stays as it is there; all else is trained on from there. Only what is
-            trained travels, and batch norms keep the means that they have.
+            Integer inputs index an embedding table: the job needs a block of columns with values from 0 to its last
+            index.
+        picture: Height, width and channels, if the job's columns are pixels in channels-last order, as in an image
+            folder. ``forward`` reads ``[1, channels, height, width]``.
+        text: Whether integer inputs are text tokens.
+        intervals: The end of each time interval, for a time-to-event model.
+        target: The values to predict instead of a label: ``"features"``, the job's features after those that the module
+            reads (a regression), or ``"inputs"``, the module's own inputs (an autoencoder).
+        microbatch: The number of records that a node processes at a time. It affects memory use, not the result.
+        base: The public model that the module's trained weights came from: its name on the model hub, a folder or a
+            safetensors file. Frozen parameters keep these weights, and all others are fine-tuned from them. Only
+            trainable parameters are transmitted, and batch norm layers keep their running statistics.
 
     Raises:
         ExportError: The module does something that Tributary cannot train. The message says where, and what to use
@@ -76,7 +77,7 @@ def export(
 
 
 def group_norm(model: nn.Module) -> nn.Module:
-    """Puts a ``GroupNorm`` in the place of each batch norm in ``model``, and returns it.
+    """Replaces each batch norm layer in ``model`` with a ``GroupNorm``, and returns the model.
 
     Batch norm mixes the records of a batch, so no record has a gradient of its own that could be clipped.
     """
@@ -91,13 +92,14 @@ def load(
     file: Union[str, os.PathLike[str], Model, Run],
     base: Union[str, os.PathLike[str], None] = None,
 ) -> nn.Module:
-    """Loads a released model into the very module that it was exported from, and returns it in evaluation mode.
+    """Loads a released model into the module that it was exported from, and returns the module in evaluation mode.
 
-    Dropout then leaves nothing out; call the module's ``train()`` to train it further. ``file`` is
-    ``model.safetensors``, its folder, ``Run.model`` or the run itself. Constant buffers and second names of a tensor
-    may be missing; ``ValueError`` names all else that does not fit, and a module that answers otherwise than the
-    released network. A network that began with public weights gets those, too: ``base`` says where they are, if
-    not where they were at its export.
+    Dropout is then disabled; call the module's ``train()`` to train it further. ``file`` is ``model.safetensors``, its
+    folder, ``Run.model`` or the run itself. The weights of a base model are loaded too; pass their location as ``base`` if
+    they have moved since the export.
+
+    The file may lack constant buffers and aliases of tied tensors. Any other mismatch raises ``ValueError``, as does a
+    module whose outputs differ from those of the released network.
     """
     _check_torch()
     from .modules import loaded
@@ -109,4 +111,4 @@ def _check_torch() -> None:
     try:
         import torch  # noqa: F401
     except ImportError as missing:
-        raise ImportError('networks of your own need torch: pip install "tributary-federated[torch]"') from missing
+        raise ImportError('custom networks need torch: pip install "tributary-federated[torch]"') from missing

@@ -42,7 +42,7 @@ def elu(to: Steps, x: Operand, alpha: float, scale: float, input_scale: float, *
 @known("softplus")
 def softplus(to: Steps, x: Operand, beta: float, threshold: float, **_: Any) -> Value:
     if threshold != 20:
-        raise Refused("has a softplus with a threshold of its own: leave it out")
+        raise Refused("has a softplus with a custom threshold: leave it out")
     if beta == 1:
         return to.map("softplus", x)
     return to.combine("div", to.map("softplus", to.combine("mul", x, beta)), beta)
@@ -124,5 +124,5 @@ def converted(to: Steps, x: Operand, node: torch.fx.Node, **_: Any) -> Value:
     if after == torch.bool and before != torch.bool:
         return to.combine("ne", x, 0)
     if before.is_floating_point and not after.is_floating_point:
-        raise Refused("rounds numbers of a record, which has no gradient: give them to forward() as whole numbers")
+        raise Refused("rounds input values, which has no gradient: give them to forward() as integers")
     return to.value(x)

@@ -112,7 +112,7 @@ def _path(base: Union[str, os.PathLike[str]], revision: Optional[str] = None) ->
     try:
         from huggingface_hub import hf_hub_download
     except ImportError as missing:
-        raise ImportError("a model of the hub needs its client: pip install huggingface_hub") from missing
+        raise ImportError("downloading a model needs the hub's client: pip install huggingface_hub") from missing
     name = re.sub("^hf[-_]hub:", "", os.fspath(base))
     try:
         # Its card says the licence.
@@ -124,7 +124,7 @@ def _path(base: Union[str, os.PathLike[str]], revision: Optional[str] = None) ->
     except Exception as problem:
         text = [*str(problem).splitlines(), ""][0]
         raise ExportError(
-            f"{name} is no folder here, and its {WEIGHTS} cannot be had from the hub: {text} {ONE_FILE}"
+            f"{name} is not a local folder, and its {WEIGHTS} cannot be downloaded from the hub: {text} {ONE_FILE}"
         ) from problem
 
 
@@ -138,7 +138,7 @@ def _read(path: Path) -> Iterator[tuple[str, Tensor]]:
             for name in file.keys():
                 yield name, file.get_tensor(name)
     except SafetensorError as problem:
-        raise ExportError(f"{path} is no file of safetensors ({problem}). {ONE_FILE}") from problem
+        raise ExportError(f"{path} is not a safetensors file ({problem}). {ONE_FILE}") from problem
 
 
 def _content(tensor: Tensor) -> bytes:

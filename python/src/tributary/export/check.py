@@ -115,7 +115,7 @@ def same_answers(module: nn.Module, network: Network, records: Sequence[Tensor],
     if apart > ROUNDING:
         raise Place().error(
             f"the module answers otherwise in evaluation than its steps do (by {apart:.2g}): let forward() do the same "
-            "in training and in evaluation, but for dropout. If it does, please report this as a mistake of Tributary's"
+            "in training and in evaluation, except for dropout. If it does, please report this as a bug in Tributary"
         )
     record = [value[:1] for value in records]
     _same_gradient(module, network, record, as_stored(record, pictures))

@@ -54,7 +54,7 @@ def exported(
 ) -> Network:
     """The module's network, after all that can be tried here."""
     if not torch.__version__.startswith(f"{VERSION}."):
-        warnings.warn(f"this was tried with PyTorch {VERSION}, and here is {torch.__version__}", stacklevel=3)
+        warnings.warn(f"export was tested with PyTorch {VERSION}, not {torch.__version__}", stacklevel=3)
     if not any(True for _ in module.parameters()):
         raise ExportError("the module has no parameters, so there is nothing to learn")
     half = [name for name, parameter in module.named_parameters() if parameter.dtype != torch.float32]
@@ -65,7 +65,7 @@ def exported(
         raise ExportError("every parameter is frozen, so there is nothing to learn")
     if frozen and base is None:
         raise ExportError(
-            f"{frozen[0]} is frozen, and a job holds no weights: let it have a gradient, or say by `base` which public "
+            f"{frozen[0]} is frozen, and a job holds no weights: let it have a gradient, or specify in `base` which public "
             "model it is from"
         )
     known = base.names if base else {}
@@ -127,12 +127,12 @@ def _inputs(to: Steps, example: tuple[Tensor, ...], text: bool) -> list[dict[str
             sizes = " and ".join(map(str, sorted(rows)))
             raise ExportError(
                 f"argument {number + 1} of forward() chooses from tables of {sizes} rows: give each its own argument, "
-                "or all tables as many rows"
+                "or give all tables the same size"
             )
         elif rows:
             inputs[-1].update(kind="index", count=min(rows))
         elif text:
-            raise ExportError(f"argument {number + 1} of forward() reads no table of tokens: leave `text` out")
+            raise ExportError(f"argument {number + 1} of forward() indexes no token embedding: leave `text` out")
     return inputs
 
 

@@ -28,7 +28,7 @@ def initial(module: nn.Module, name: str, parameter: Tensor) -> dict[str, float]
     if is_one:
         return {"fill": _rounded(mean)}
     if abs(mean) > 0.5 * deviation:
-        warnings.warn(f"{name} has values around {mean:.4g}: in a job all of them begin with that", stacklevel=2)
+        warnings.warn(f"{name} has values around {mean:.4g}: a job initialises all of them to that value", stacklevel=2)
         return {"fill": _rounded(mean)}
     if isinstance(layer, nn.Embedding) and abs(deviation - 1) < 3 / math.sqrt(2 * count):
         return {"normal": 1.0}

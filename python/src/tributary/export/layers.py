@@ -19,7 +19,7 @@ def name(what: str, operand: Optional[Operand]) -> Optional[str]:
     if operand is None:
         return None
     if not isinstance(operand, Weight):
-        raise Refused(f"{what} is computed, and has to be a parameter as it is: leave weight_norm and the like out")
+        raise Refused(f"{what} is computed, but must be a plain parameter: leave weight_norm and the like out")
     return operand.name
 
 
@@ -101,7 +101,7 @@ def fixed_norm(
     if training or running_mean is None or running_var is None:
         raise Refused(
             "forward() calls batch_norm: it mixes the records of a batch, so none has a gradient of its own. "
-            "tributary.group_norm(model) puts GroupNorm in its place; with `base` it keeps the means that it has"
+            "tributary.group_norm(model) puts GroupNorm in its place; with `base` it keeps its running statistics"
         )
     x = to.value(x)
     scale = to.map("rsqrt", to.combine("add", running_var, eps))
@@ -119,7 +119,7 @@ def embedding(
     to: Steps, weight: Operand, indices: Operand, scale_grad_by_freq: bool, result: Shape, **_: Any
 ) -> Value:
     if scale_grad_by_freq:
-        raise Refused("a table's gradients depend on all rows of a batch: leave scale_grad_by_freq out")
+        raise Refused("an embedding's gradients depend on all rows of a batch: leave scale_grad_by_freq out")
     if isinstance(indices, torch.Tensor):
         return to.reshape(pick(to, to.value(weight), 0, indices), result)
     table, x = name("a table", weight), to.value(indices)
@@ -145,7 +145,7 @@ def attention(
 ) -> Value:
     if dropout_p > 0:
         raise Refused(
-            f"attention drops out inside ({dropout_p:g}), which Tributary does not know: set the dropout of the "
+            f"attention drops out inside ({dropout_p:g}), which Tributary does not support: set the dropout of the "
             "attention alone to 0 (of a TransformerEncoderLayer: `layer.self_attn.dropout = 0.0`)"
         )
     if enable_gqa:

@@ -16,7 +16,7 @@ MICROBATCH = 32
 
 @dataclass(frozen=True)
 class Network:
-    """What ``tributary.export`` makes of a module."""
+    """The computation graph that ``tributary.export`` creates from a module."""
 
     #: What it reads: each takes the next numbers of a record's features. Values 0, 1, ...
     inputs: list[dict[str, Any]]
@@ -42,7 +42,7 @@ class Network:
         return f"<a network of {len(self.steps)} steps and {self.parameters:,} parameters>"
 
     def to_dict(self) -> dict[str, Any]:
-        """The section ``model`` of a job, as JSON has it."""
+        """The section ``model`` of a job, as a JSON-compatible dictionary."""
         section: dict[str, Any] = {"family": "graph", "inputs": self.inputs}
         section.update(steps=self.steps, tensors=self.tensors)
         if self.target:

@@ -21,7 +21,7 @@ OWN = str(Path(__file__).parent)
 
 
 class ExportError(ValueError):
-    """A module that Tributary cannot train as it is. The message says where, and what to use instead."""
+    """Tributary cannot train the module as it is. The message gives the location and an alternative."""
 
 
 class Refused(Exception):

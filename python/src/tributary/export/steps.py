@@ -74,8 +74,8 @@ class Steps:
         if op != "embedding" and any(value in self._rows for value in read):
             if op not in MOVES or not all(value in self._rows for value in read):
                 raise Refused(
-                    "whole numbers of a record choose rows of an nn.Embedding, and nothing else: give numbers to "
-                    "compute with as floating-point ones",
+                    "integer inputs can only index an nn.Embedding: pass inputs for "
+                    "arithmetic as floating-point numbers",
                     "to leave the padding of texts out, let the network learn what each token counts: with "
                     "count = nn.Embedding(tokens, 1) it is (count(x).softmax(1) * h).sum(1) in place of h.mean(1)",
                 )

@@ -21,7 +21,7 @@ def check_options(target: Optional[str], text: bool, intervals: Sequence[float])
     if target not in TARGETS:
         raise ExportError(f'target is "inputs" or "features", and not {target!r}')
     if text:
-        raise ExportError("a text's tokens are no numbers that an answer comes close to: leave `target` out, or `text`")
+        raise ExportError("text tokens cannot be a regression target: leave `target` out, or `text`")
     if intervals:
         raise ExportError("a network learns times to an event or a `target`, and not both: leave one of them out")
 
@@ -31,8 +31,8 @@ def given_back(to: Steps, answer: Value, example: Sequence[Tensor], pictures: Se
     if to.tables:
         number = min(value.number for value in to.tables) + 1
         raise ExportError(
-            f"argument {number} of forward() chooses rows of a table, and no number comes close to a row: let it be "
-            'floating-point numbers, a 1 among zeros, as a job\'s feature of the kind "category" gives them'
+            f"argument {number} of forward() chooses rows of a table, and no number comes close to a row: use "
+            'floating-point numbers, one-hot encoded, as a job\'s feature of the kind "category" gives them'
         )
     read, made = sum(value.numel() for value in example), torch.Size(answer.shape).numel()
     if read != made:

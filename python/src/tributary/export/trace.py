@@ -38,7 +38,7 @@ BAG = (
 )
 PACKED = (
     "forward() packs sequences of several lengths (pack_padded_sequence), and a job's records have one length: hand them "
-    "to the recurrent layer as they are, and take the mean or the largest of its answers in place of the last one"
+    "to the recurrent layer as they are, and take the mean or the maximum of its outputs in place of the last one"
 )
 BATCH_NORM = (
     "{what}: it mixes the records of a batch, so none has a gradient of its own. tributary.group_norm(model) puts "
@@ -174,7 +174,7 @@ def _refuse(node: fx.Node, changed: Mapping[str, str]) -> None:
         raise place.error("a shape, or a number in Python, depends on the record: multiply by a mask instead")
     is_random = isinstance(node.target, torch._ops.OpOverload) and torch.Tag.nondeterministic_seeded in node.target.tags
     if is_random and name not in KNOWN:
-        raise place.error("forward() draws random numbers: only nn.Dropout is known, which leaves out single numbers")
+        raise place.error("forward() draws random numbers: only nn.Dropout is known, which drops single elements")
 
 
 def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
@@ -184,7 +184,7 @@ def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
     name = name_of(node)
     if name == "<built-in function getitem>":
         if args[0][args[1]] is None:
-            raise Refused("forward() uses places of largest numbers, or the cells of an LSTM, which no step gives")
+            raise Refused("forward() uses indices of maxima, or the cells of an LSTM, which a job cannot express")
         return args[0][args[1]]
     if name.startswith("_assert"):
         return None

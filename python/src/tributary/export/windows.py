@@ -78,7 +78,7 @@ def pool(
     **_: Any,
 ) -> Value:
     if divisor_override is not None or unless(1, spread(dilation, dims)):
-        raise Refused("pooling has a dilation or a divisor of its own: leave it out")
+        raise Refused("pooling has a dilation or a custom divisor: leave it out")
     size, around = spread(kernel_size, dims), unless(0, spread(padding, dims))
     # PyTorch's word for the size of the windows is an empty list.
     step = spread(stride, dims) or size
@@ -115,7 +115,7 @@ KNOWN["upsample_bicubic2d"] = partial(resize, "cubic")
 @known("constant_pad_nd")
 def constant_pad(to: Steps, x: Operand, pad: Sequence[int], value: float, **_: Any) -> Value:
     if min(pad) < 0:
-        raise Refused("padding takes numbers away: slice instead")
+        raise Refused("padding is negative: slice instead")
     return surround(to, to.value(x), pad, float(value))
 
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class Default(Enum):
-    """Stands for an argument that is left to the command, where ``None`` has a meaning of its own."""
+    """Selects the command's default for an argument for which ``None`` has its own meaning."""
 
     DEFAULT = "the command's default"
 
@@ -71,7 +71,7 @@ class Federation(ABC):
     def using(
         self, study: Study | str | None = None, *, project: str | None = None
     ) -> Self:
-        """The same federation, with a study or a project for all of its calls."""
+        """Returns the same federation with a study or a project that applies to all of its calls."""
         scoped = copy.copy(self)
         scoped._scope = self._scoped({"study": study, "project": project})
         return scoped
@@ -109,7 +109,7 @@ class Federation(ABC):
     def query(
         self, sql: str, *, plan: bool = False, **options: Any
     ) -> pandas.DataFrame | Plan:
-        """Asks a question in SQL. A figure ``n`` has its 95 % interval in the columns ``n_low`` and ``n_high``.
+        """Runs an SQL query. A result column ``n`` has its 95 % interval in the columns ``n_low`` and ``n_high``.
 
         The frame's ``attrs`` have ``epsilon``, ``delta``, ``agencies``, ``job`` and ``warnings``. Options include
         ``noise``, ``within``, ``person`` and ``again``.
@@ -334,12 +334,15 @@ class Federation(ABC):
         state: str | None = None,
         by: str | None = None,
     ) -> pandas.DataFrame:
-        """The jobs that you can see, newest first. ``state="open"`` are those that wait or run; ``by`` is a submitter."""
+        """Lists the jobs that you can see, newest first.
+
+        ``state="open"`` selects waiting and running jobs, and ``by`` selects a submitter.
+        """
         return jobs_frame(self._jobs({"dataset": dataset, "state": state, "by": by}))
 
     @abstractmethod
     def job(self, id: str) -> Job:
-        """A job by its identifier, also one that another Python process or a command has started."""
+        """Returns the job with this identifier, even if another Python process or a command started it."""
 
     def request_study(
         self,
@@ -355,9 +358,9 @@ class Federation(ABC):
 
         Args:
             dataset: The dataset's name.
-            title: What the study is called.
-            purpose: What it is for, in words that a data steward can judge.
-            epsilon: The most that all of its jobs together may take of each agency's budget.
+            title: The study's title.
+            purpose: The study's purpose, in words that a data steward can judge.
+            epsilon: The maximum total that its jobs may spend from each agency's privacy budget.
             until: Its last day.
             fields: Other keys of a study file: ``columns``, ``agencies``, ``operations``, ``research``, ``commercial``,
                 ``ethics`` and ``project``.
@@ -380,7 +383,7 @@ class Federation(ABC):
 
     @abstractmethod
     def study(self, hash: str) -> Study:
-        """A study by its hash, or the beginning of it."""
+        """Returns the study with this hash or hash prefix."""
 
     def projects(self) -> pandas.DataFrame:
         """Your projects."""

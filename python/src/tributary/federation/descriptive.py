@@ -77,7 +77,7 @@ class Table1(Result):
     """The characteristics of a population by group."""
 
     def summary(self) -> pandas.DataFrame:
-        """The table as it is printed in a paper: its cells are texts. ``statistics`` has the numbers."""
+        """The table as it is printed in a paper: its cells are strings. ``statistics`` has the numbers."""
         import pandas
 
         header, *rows = self.data["table"]

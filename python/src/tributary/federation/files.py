@@ -39,19 +39,18 @@ def local(
 ) -> LocalFederation:
     """Opens ``folder/AGENCY/TABLE.csv`` (or another format) as a simulated federation, which spends no budget.
 
-    Bounds and values are read from the files, so the noise protects nobody: results are as sensitive as the tables.
+    Bounds and values are read from the files, so the noise gives no privacy: results are as sensitive as the tables.
 
     Args:
         folder: The folder with a folder for each agency, or the result of ``synthesize``.
         jobs: The folder in which training jobs are kept. The default is below ``~/.cache/tributary/jobs``.
         progress: Whether progress bars and the commands' notes are shown.
-        formats: What the files do not show of their own format: options of ``tributary query --data``, such as
-            ``missing``, ``decimal`` or ``encoding``.
+        formats: File format options of ``tributary query --data``, such as ``missing``, ``decimal`` or ``encoding``.
     """
     path = absolute(folder)
     if not path.is_dir():
         raise FederationError(
-            f"{path} is no folder: local() needs one with a folder for each agency, as in AGENCY/TABLE.csv"
+            f"{path} is not a folder: local() needs one with a folder for each agency, as in AGENCY/TABLE.csv"
         )
     if jobs is None:
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")

@@ -31,7 +31,7 @@ FINAL_STATES = ("done", "failed")
 
 
 class Job(ABC):
-    """A training job, question or analysis. ``federation.job(id)`` finds it again in another Python process."""
+    """A training job, query or analysis. ``federation.job(id)`` finds it again in another Python process."""
 
     def __init__(self, id: str, progress: bool) -> None:
         #: The identifier, which commands take too.
@@ -47,7 +47,7 @@ class Job(ABC):
 
     @abstractmethod
     def cancel(self) -> None:
-        """Ends a job that waits or runs. What its rounds have cost stays charged."""
+        """Cancels a waiting or running job. The privacy budget that its rounds have spent stays charged."""
 
     @abstractmethod
     def _result(self, status: Mapping[str, Any]) -> Any:
@@ -61,7 +61,7 @@ class Job(ABC):
     def wait(
         self, timeout: float | None = None, *, progress: bool | None = None
     ) -> Any:
-        """Waits for the job, and returns what the call that started it would: a ``TrainedModel``, a frame or an analysis.
+        """Waits for the job, and returns its result: a ``TrainedModel``, a frame or an analysis.
 
         Neither Ctrl-C nor a timeout ends the job.
 

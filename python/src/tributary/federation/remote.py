@@ -219,7 +219,7 @@ class RemoteJob(Job):
         self._federation._run("job cancel", {}, [self.id])
 
     def model(self) -> TrainedModel:
-        """The newest certified model of a training job that is over, also of one that failed or was cancelled."""
+        """Returns the newest certified model of a training job that has ended, even if it failed or was cancelled."""
         folder = temporary_folder()
         try:
             self._federation._run(
@@ -241,7 +241,7 @@ class RemoteJob(Job):
             return answer_frame(data)
         if analysis not in RESULTS:
             raise FederationError(
-                f"this package knows no analysis {analysis!r}: upgrade it", job=self.id
+                f"this package does not support the analysis {analysis!r}: upgrade it", job=self.id
             )
         return RESULTS[analysis](data)
 

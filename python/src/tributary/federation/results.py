@@ -147,7 +147,7 @@ class Result(ABC):
 
 
 class Plan:
-    """What a call would cost, and how exact its result would be. Nothing was submitted."""
+    """The privacy cost and expected precision of a call. Nothing was submitted."""
 
     def __init__(
         self,

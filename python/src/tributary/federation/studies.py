@@ -43,7 +43,7 @@ PROJECT_COLUMNS = {
 
 
 class Study:
-    """A request for access. Give it to ``federation.using``, or to a single call as ``study=``."""
+    """A data access request. Pass it to ``federation.using``, or to a single call as ``study=``."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class Study:
         return self
 
     def close(self) -> None:
-        """Closes the study, so that no new job can name it. Running jobs go on."""
+        """Closes the study, so that no new job can name it. Running jobs continue."""
         self._close()
 
 

@@ -90,7 +90,7 @@ class Synthetic:
 
 
 class Measurement(Result):
-    """What the job of a ``synthesize`` call has measured. Repeating that call writes rows from it at no further cost."""
+    """The noisy marginals of a ``synthesize`` job. Repeating the call generates rows from them at no further cost."""
 
     def summary(self) -> pandas.DataFrame:
         """The number of bins in which each column was counted."""

@@ -18,7 +18,7 @@ CARD_FILE = "model-card.md"
 
 
 class TrainedModel:
-    """What ``wait()`` of a training job returns. It holds its files in memory, and can be pickled."""
+    """The model that a training job's ``wait()`` returns. It holds its files in memory, and can be pickled."""
 
     def __init__(self, job: str, folder: Path) -> None:
         #: The identifier of the job that trained it.
@@ -41,7 +41,7 @@ class TrainedModel:
 
     @property
     def classes_(self) -> NDArray[Any] | None:
-        """The labels as texts, in the order of the columns of ``predict_proba``; ``None`` for a model of numbers."""
+        """The labels as strings, in the order of the columns of ``predict_proba``; ``None`` for a regression model."""
         import numpy
 
         label = self.model.description["data"].get("label", {})

@@ -111,5 +111,5 @@ class IsolatedTask:
     def _finite_gradient(self, record: Sequence[Any]) -> torch.Tensor:
         gradient = self.restoring(self.task.gradient, *record)
         if gradient is None or not bool(gradient.isfinite().all()):
-            raise Refusal('the gradient of a made-up record is not finite: try precision = "full"')
+            raise Refusal('the gradient of a synthetic record is not finite: try precision = "full"')
         return gradient
