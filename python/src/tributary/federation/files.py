@@ -50,7 +50,7 @@ def local(
     path = absolute(folder)
     if not path.is_dir():
         raise FederationError(
-            f"{path} is not a folder: local() needs one with a folder for each agency, as in AGENCY/TABLE.csv"
+            f"{path} is no folder: local() needs one with a folder for each agency, as in AGENCY/TABLE.csv"
         )
     if jobs is None:
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
