@@ -78,6 +78,13 @@ impl Design {
         let mut terms = model.terms.clone();
         let mut names =
             terms.iter().map(|term| name_term(model, term)).collect::<Result<Vec<_>, _>>()?;
+        // The first round releases every input's moments, but the formula that a steward reads shows only the terms.
+        let is_used = |input: usize| terms.iter().flatten().any(|factor| factor.input == input);
+        if let Some((_, input)) =
+            model.inputs.iter().enumerate().find(|(index, _)| !is_used(*index))
+        {
+            return fail(format!("no term uses the input {}; remove it", input.quantity.label()));
+        }
         if model.agency_effects {
             for (level, agency) in context.agencies.iter().enumerate().skip(1) {
                 terms.push(vec![Factor { input: inputs.len(), level: Some(level) }]);

@@ -205,6 +205,12 @@ impl Method for Regression {
                 .iter()
                 .map(|column| format!("Records are weighted by the column {column}.")),
         );
+        sentences.extend(self.inputs.iter().filter(|input| !input.levels.is_empty()).map(
+            |input| {
+                let (label, levels) = (input.quantity.label(), input.levels.join(", "));
+                format!("The model uses only rows with these levels of {label}: {levels}.")
+            },
+        ));
         sentences
     }
 

@@ -273,3 +273,87 @@ fn a_model_with_indices_out_of_range_is_refused() {
         assert!(model.shape(&context(false, None)).is_err());
     }
 }
+
+#[test]
+fn an_input_that_the_formula_does_not_show_is_refused() {
+    let mut model = model(Family::Linear, &["x", "z"]);
+    model.terms.pop();
+    assert_eq!(model.formula(), "y ~ x");
+    let error = model.shape(&context(false, None)).unwrap_err();
+    assert_eq!(error.0, "no term uses the input z; remove it");
+}
+
+#[test]
+fn the_description_names_the_levels_that_select_rows() {
+    let mut model = model(Family::Linear, &["z"]);
+    model.inputs[0].levels = vec!["17".into(), "4711".into()];
+    model.terms[0][0].level = Some(1);
+    let description = model.describe(&context(true, None)).join(" ");
+    assert!(description.contains("only rows with these levels of z: 17, 4711."), "{description}");
+}
+
+#[test]
+fn outliers_that_the_histogram_misses_are_kept_if_the_bounds_are_wide() {
+    let (mut random, model) = (Random(8), model(Family::Linear, &["x"]));
+    let mut rows: Vec<Row> =
+        (0..20_000).map(|_| [random.normal(), random.normal(), 0.0, 1.0]).collect();
+    rows[..20].fill([14.0, 1.0, 0.0, 1.0]);
+    let exact = rows.iter().map(|row| row[0]).sum::<f64>() / 20_000.0;
+    let bias = |bound: f64| {
+        let (mut context, mut sums) = (context(false, None), Vec::new());
+        context.variables[0].kind = VariableKind::Number { min: -bound, max: bound };
+        // The sums declare noise but have none, so only clipping moves the estimate.
+        for _ in 0..model.shape(&context).unwrap().rounds {
+            let values = sum_round(&model, &context, &sums, &table(&rows, 1));
+            sums.push(PublishedSum { values, noise: 20.0 });
+        }
+        (model.fit(&context, &sums).unwrap().terms[0].value - exact).abs()
+    };
+    let (tight, wide) = (bias(14.0), bias(60.0));
+    assert!(wide < 0.6 * tight, "{wide} against {tight}");
+}
+
+/// Fits 7,000 rows with 3,500 events at `x = 0`, and 3,000 rows with `events` at `x = 1`.
+/// With a `bound`, `x` is a number from 0 to that bound; otherwise it is a category.
+fn fit_two_levels(family: Family, bound: Option<f64>, events: u32, noise: f64, seed: u64) -> Fit {
+    let (mut model, mut context) = (model(family, &["x"]), context(false, None));
+    if let Some(max) = bound {
+        context.variables[1].kind = VariableKind::Number { min: 0.0, max };
+    } else {
+        model.inputs[0].levels = vec!["0".into(), "1".into()];
+        model.terms[0][0].level = Some(1);
+    }
+    let row = |index: u32| {
+        [
+            f64::from(index < events || index >= 6500),
+            f64::from(index < 3000),
+            0.0,
+            f64::from(1 + index % 50),
+        ]
+    };
+    let rows: Vec<Row> = (0..10_000).map(row).collect();
+    model
+        .fit(&context, &publish(&model, &context, &table(&rows, 1), noise, &mut Random(seed)))
+        .unwrap()
+}
+
+#[test]
+fn a_level_without_events_is_withheld_however_small_the_noise() {
+    for family in [Family::Logistic, Family::Poisson, Family::Cox] {
+        for (seed, noise) in (0..).zip([0.01, 0.2, 1.0, 5.0]) {
+            for bound in [None, Some(1.0), Some(3.0)] {
+                let fit = fit_two_levels(family, bound, 0, noise, seed);
+                assert!(
+                    fit.terms.last().unwrap().withheld.is_some(),
+                    "{family:?}, {noise}, {bound:?}: {fit:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_very_strong_effect_is_reached_with_noise() {
+    let term = &fit_two_levels(Family::Logistic, None, 3, 0.01, 0).terms[1];
+    assert!(term.withheld.is_none() && (term.value + libm::log(999.0)).abs() < 0.1, "{term:?}");
+}

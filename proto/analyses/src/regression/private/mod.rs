@@ -26,6 +26,9 @@ const APPROACH_ROUNDS: usize = 3;
 const INFORMATION_ROUNDS: usize = 7;
 const MEAT_ROUNDS: usize = 2;
 
+/// Strong effects need more full steps. Up to this many of the information rounds take them, and are not pooled.
+const MAX_EXTRA_STEPS: usize = 4;
+
 /// The matrix's share of a pooled round's squared sensitivity.
 const POOLED_MATRIX_SHARE: f64 = 0.35;
 
@@ -96,7 +99,7 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
     };
     let events = baseline.as_ref().map_or(&[][..], |baseline| &baseline.events);
     let mut newton = Newton::start(design, &moments, events, first.noise);
-    let mut pooled = Vec::new();
+    let (mut pooled, mut extra_steps) = (Vec::new(), 0);
     for (phase, sum) in schedule(design).into_iter().zip(sums) {
         let shares = shares(phase, &newton);
         match phase {
@@ -107,7 +110,16 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
             }
             Phase::Norms => newton.raise_clip_norm(&sum.values, sum.noise),
             Phase::Pooled(_) => {
-                pooled.push(newton.step(shares, &sum.values, sum.noise, pooled.len() as f64 + 1.0))
+                let measurement =
+                    newton.step(shares, &sum.values, sum.noise, pooled.len() as f64 + 1.0);
+                if pooled.is_empty()
+                    && extra_steps < MAX_EXTRA_STEPS
+                    && newton.has_moved_far(&measurement)
+                {
+                    extra_steps += 1;
+                } else {
+                    pooled.push(measurement);
+                }
             }
         }
     }

@@ -273,6 +273,14 @@ impl Moments {
         (numeric, categorical)
     }
 
+    /// Whether an input is a category, or a number with two codes such as 0 and 1. Only values at the two bounds give the
+    /// largest variance that the mean allows.
+    fn is_categorical(&self, design: &Design, input: usize) -> bool {
+        let InputMoments::Number { mean, variance } = self.inputs[input] else { return true };
+        let (low, high) = design.inputs[input].range;
+        high - low == 1.0 && variance > 0.7 * (mean - low) * (high - mean)
+    }
+
     /// Guesses the terms' means and covariance by treating the inputs as independent.
     pub fn guess_terms(&self, design: &Design) -> TermMoments {
         let terms = &design.terms;
@@ -289,14 +297,17 @@ impl Moments {
             second[(term, term)].max(1e-15 * means[term] * means[term]).max(1e-200).sqrt()
         };
         let factors: Vec<f64> = (0..terms.len()).map(|term| 1.0 / deviation(term)).collect();
-        let levels = |term: usize| terms[term].iter().filter(|factor| factor.level.is_some());
-        let ridge = Matrix::from_fn(terms.len(), |a, b| {
-            let is_same_cell = levels(a).next().is_some() && levels(a).eq(levels(b));
-            f64::from(is_same_cell)
-                * self.product_mean(&terms[a], &terms[b]).0
-                * factors[a]
-                * factors[b]
-        });
+        let within_cells = |is_indicator: &dyn Fn(&Factor) -> bool| {
+            let split = |term: &Vec<Factor>| term.iter().copied().partition(is_indicator);
+            let parts: Vec<(Vec<Factor>, Vec<Factor>)> = terms.iter().map(split).collect();
+            Matrix::from_fn(terms.len(), |a, b| {
+                let is_same_cell = !parts[a].0.is_empty() && parts[a].0 == parts[b].0;
+                f64::from(is_same_cell)
+                    * product(&parts[a].1, &parts[b].1)
+                    * factors[a]
+                    * factors[b]
+            })
+        };
         TermMoments {
             means: means
                 .iter()
@@ -307,7 +318,8 @@ impl Moments {
             second: Matrix::from_fn(terms.len(), |a, b| {
                 if a == b { 1.0 } else { second[(a, b)] * factors[a] * factors[b] }
             }),
-            ridge,
+            ridge: within_cells(&|factor| factor.level.is_some()),
+            cell_products: within_cells(&|factor| self.is_categorical(design, factor.input)),
             standardisation: Standardisation { centres, factors },
         }
     }
@@ -321,4 +333,6 @@ pub(super) struct TermMoments {
     pub second: Matrix,
     /// For terms with the same indicators, the mean of their product among the rows that have these levels; 0 elsewhere.
     pub ridge: Matrix,
+    /// The same, where numbers with two codes count as indicators too.
+    pub cell_products: Matrix,
 }

@@ -11,6 +11,9 @@ use crate::regression::triangle;
 /// One step changes the linear predictor of a nonlinear model by at most this much, as a root mean square.
 const MAX_PREDICTOR_STEP: f64 = 1.5;
 
+/// A step that changes the linear predictor by more than this began too far from the estimate to be pooled.
+const MAX_POOLED_STEP: f64 = 0.3;
+
 /// The shares of one round's squared sensitivity. The score gets the rest.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shares {
@@ -44,10 +47,13 @@ pub(super) struct Newton {
     /// The inverse of the whitening matrix.
     root: Matrix,
     ridge: Matrix,
+    cell_products: Matrix,
     term_count: usize,
     /// The mean of the variance function, summed over a unit's rows.
     variance: f64,
     pub dispersion: f64,
+    /// The distance from the outcome's mean to the farther of its bounds.
+    outcome_reach: f64,
     pub clip_norm: f64,
     trace_clip: f64,
 }
@@ -83,6 +89,9 @@ impl Newton {
         let information_noise = noise / (INFORMATION_ROUNDS as f64 * POOLED_MATRIX_SHARE).sqrt();
         let twice_size = 2.0 * size as f64;
         let identity = Matrix::diagonal(size, 1.0);
+        let pad = |matrix: &Matrix| {
+            Matrix::from_fn(size, |a, b| if a.max(b) < term_count { matrix[(a, b)] } else { 0.0 })
+        };
         let mut newton = Self {
             point: Point {
                 standardisation: terms.standardisation,
@@ -99,12 +108,12 @@ impl Newton {
             noise,
             information,
             root: identity,
-            ridge: Matrix::from_fn(size, |a, b| {
-                if a.max(b) < term_count { terms.ridge[(a, b)] } else { 0.0 }
-            }),
+            ridge: pad(&terms.ridge),
+            cell_products: pad(&terms.cell_products),
             term_count,
             variance,
             dispersion: moments.outcome_variance,
+            outcome_reach: (mean - design.outcome.range.0).max(design.outcome.range.1 - mean),
             clip_norm: 1.0,
             trace_clip: twice_size
                 .max((0.2 * twice_size.sqrt() * moments.units / information_noise).sqrt()),
@@ -162,8 +171,17 @@ impl Newton {
             Family::Poisson => 1.45,
             Family::Logistic | Family::Cox => 0.0,
         };
-        let affordable = 1.1 * (self.units * self.dispersion).sqrt() / self.pooled_score_noise();
-        self.clip_norm = self.clip_norm.max(1.2 * end).max(affordable.min(wide_margin * end));
+        // At this clip norm, the noise equals the sampling error.
+        let break_even = (self.units * self.dispersion).sqrt() / self.pooled_score_noise();
+        self.clip_norm =
+            self.clip_norm.max(1.2 * end).max((1.1 * break_even).min(wide_margin * end));
+        if self.family == Family::Linear {
+            // Where the bounds admit scores of over three times the clip norm, ten such records can bias a term by a
+            // standard error. The histogram cannot rule them out, so coverage takes precedence over width.
+            let norm_at_bound = self.size().sqrt() * self.outcome_reach;
+            let cautious = (1.8 * break_even).min(2.3 * end).min(norm_at_bound / 3.0);
+            self.clip_norm = self.clip_norm.max(cautious);
+        }
     }
 
     pub fn bounds(&self) -> Bounds {
@@ -217,7 +235,7 @@ impl Newton {
             let seen = shrink(&measurement.matrix, &information, information_noise);
             information = information.scaled(1.0 - 1.0 / divisor).plus(1.0 / divisor, &seen);
         }
-        let floor = (information_noise * (self.size() / 2.0).sqrt()).clamp(1e-9, 0.5);
+        let floor = self.eigenvalue_floor(information_noise);
         let step =
             information.map_eigenvalues(|value| 1.0 / value.max(floor)).apply(&measurement.score);
         let mut length = 1.0 / divisor;
@@ -237,6 +255,42 @@ impl Newton {
             self.variance = baseline.max(self.variance / 4.0);
         }
         measurement
+    }
+
+    /// Returns the smallest eigenvalue of the whitened information that a step relies on.
+    fn eigenvalue_floor(&self, information_noise: f64) -> f64 {
+        (information_noise * (self.size() / 2.0).sqrt()).clamp(1e-9, 0.5)
+    }
+
+    /// Each row of `map` combines the parameters into a coefficient. Returns for each the least change of the linear
+    /// predictor, among the records concerned, that changes the coefficient by 1. This is about 1 for an indicator, and
+    /// for a number its standard deviation given the other terms. The information changes by the exponential of it, so
+    /// the result is 0 for least squares, whose information is constant.
+    pub fn curvature_scales(&self, map: &Matrix) -> Vec<f64> {
+        if self.family == Family::Linear {
+            return vec![0.0; map.size()];
+        }
+        let metric = self.cell_products.plus(1.0 / self.variance, &self.information);
+        let inverse = map.sandwich(&metric.map_eigenvalues(|value| 1.0 / value.max(1e-12)));
+        (0..map.size()).map(|index| 1.0 / inverse[(index, index)].sqrt()).collect()
+    }
+
+    /// Whether the step from this measurement of the information shows that a nonlinear model had not converged: for
+    /// some term, it was five times its noise, or long and three times its noise.
+    pub fn has_moved_far(&self, from: &Measurement) -> bool {
+        if self.family == Family::Linear {
+            return false;
+        }
+        let (whitening, floor) = (&self.point.whitening, self.eigenvalue_floor(from.matrix_noise));
+        let inverse =
+            whitening.sandwich(&self.information).map_eigenvalues(|value| 1.0 / value.max(floor));
+        let bread = whitening.transpose().times(&inverse);
+        let scales = self.curvature_scales(&Matrix::diagonal(whitening.size(), 1.0));
+        (0..self.term_count).any(|term| {
+            let step = (self.point.parameters[term] - from.parameters[term]).abs();
+            let noise = from.score_noise * dot(bread.row(term), bread.row(term)).sqrt();
+            step > noise * if step * scales[term] > MAX_POOLED_STEP { 3.0 } else { 5.0 }
+        })
     }
 }
 

@@ -15,6 +15,10 @@ const MAX_RELATIVE_NOISE: f64 = 0.25;
 /// A term is withheld if the later half of the pooled rounds moves it by more than this many standard errors.
 const MAX_DRIFT: f64 = 4.5;
 
+/// A term is withheld if the final step changes its linear predictor by more than this. Under separation, every Newton
+/// step changes it by about 1.
+const MAX_FINAL_STEP: f64 = 0.5;
+
 pub(super) fn estimate(
     design: &Design,
     newton: &Newton,
@@ -60,12 +64,26 @@ pub(super) fn estimate(
     let bread = unwhiten.times(&inverse);
     let covariance = bread.sandwich(&noise.plus(1.0 / newton.units, &meat));
 
+    let (scales, noise_covariance) =
+        (newton.curvature_scales(&to_own_units), bread.sandwich(&noise));
     let mut fit = Fit::new(design, &values, &covariance, counts);
     for (index, term) in fit.terms.iter_mut().enumerate() {
         let row = bread.row(index);
-        let relative_noise = information_noise * dot(row, row) / dot(row, unwhiten.row(index));
-        let drift = (later_values[index] - term.value).abs() / covariance[(index, index)].sqrt();
-        term.withheld = match (relative_noise < MAX_RELATIVE_NOISE, drift < MAX_DRIFT) {
+        let (scale, error) = (scales[index], covariance[(index, index)].sqrt());
+        let noise_error = noise_covariance[(index, index)].sqrt();
+        // Noise can push a rare level to where it seems to have this many times its true information.
+        let inflation = libm::exp(scale * noise_error);
+        let relative_noise =
+            inflation * information_noise * dot(row, row) / dot(row, unwhiten.row(index));
+        let drift = (later_values[index] - term.value).abs() / error;
+        // A Newton step is wrong by about half its square, which must stay below half a standard error.
+        let final_step = scale * dot(unwhiten.row(index), &step).abs();
+        // After convergence, the step is also no longer than noise explains, or negligible.
+        let has_converged = drift < MAX_DRIFT
+            && final_step <= scale * (MAX_DRIFT * noise_error).max(0.1 * error)
+            && final_step < MAX_FINAL_STEP
+            && final_step * final_step <= scale * error;
+        term.withheld = match (relative_noise < MAX_RELATIVE_NOISE, has_converged) {
             (true, true) => None,
             (true, false) => Some(Withheld::NotConverged),
             (false, _) => Some(Withheld::NoiseDominates),
