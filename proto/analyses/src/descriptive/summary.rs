@@ -12,6 +12,9 @@ use crate::{AnalysisError, Context, Method, PublishedSum, RoundProgram, Shape};
 /// The most characteristics in one table.
 pub const MAX_CHARACTERISTICS: usize = 200;
 
+/// The number of cells of a [`Characteristic::Number`].
+pub const CELLS_PER_NUMBER: usize = 5;
+
 /// The sums of a Table 1. The block has one part for each group and, if there are factors, one more for the records
 /// whose group is missing or not listed. A part is the number of records, followed by each characteristic's cells.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -31,8 +34,11 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Characteristic {
-    /// Three cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and `2x² - 1` to the second, which
+    /// Five cells. A value, clamped and mapped to `x` in [-1, 1], adds `x` to the first and `2x² - 1` to the second, which
     /// has half the noise of `x²` at the same norm. A missing value adds `√2` to the third.
+    ///
+    /// A value also adds `3x(1 - x²)` and `(1 - x²)(1 - 4x²)` to the last two, which give skewness and kurtosis. They
+    /// need no extra noise: with `t = x²`, the squared norm is `2 - t(1 - t)(16t² - 15t + 4)`, which is at most 2.
     Number {
         /// The column's name.
         column: String,
@@ -135,7 +141,7 @@ impl Method for Summary {
         let mut sentences = vec![
             format!("The analysis summarises {}{}.", self.column_list(), describe_groups(&self.groups)),
             "For each group it releases, summed over all agencies, the number of records, how often each category occurs, \
-             the sum and the sum of squares of each numeric column, and how many values are missing."
+             the mean, spread, skewness and weight of the tails of each numeric column, and how many values are missing."
                 .to_owned(),
         ];
         if context.is_exact {
@@ -156,7 +162,7 @@ enum Reader<'a> {
 impl Reader<'_> {
     fn cell_count(&self) -> usize {
         match self {
-            Self::Number { .. } => 3,
+            Self::Number { .. } => CELLS_PER_NUMBER,
             Self::Category(factor) => factor.levels + 2,
         }
     }
@@ -191,6 +197,8 @@ impl RecordCells for SummaryCells<'_> {
                         let x = (2.0 * (value - min) / (max - min) - 1.0).clamp(-1.0, 1.0);
                         add(first_cell, x);
                         add(first_cell + 1, 2.0 * x * x - 1.0);
+                        add(first_cell + 3, 3.0 * x * (1.0 - x * x));
+                        add(first_cell + 4, (1.0 - x * x) * (1.0 - 4.0 * x * x));
                     }
                     None => add(first_cell + 2, SQRT_2),
                 },

@@ -72,7 +72,7 @@ fn no_unit_needs_clipping_and_the_worst_has_norm_one() {
         (Survival { weight: weight.clone(), ..survival() }, Summary { weight, ..summary() });
     let methods: [&dyn Method; 4] = [&survival(), &summary(), &weighted.0, &weighted.1];
     let mut rows = Vec::new();
-    for time in [0.0, 7.0, 20.0, 100.0, NAN] {
+    for time in (0..=100).map(f64::from).chain([NAN]) {
         for event in [0.0, 0.5, 1.0, NAN] {
             for arm in [0.0, 2.0, NAN] {
                 rows.extend([0.0, 20.0, 50.0, NAN].map(|weight| [time, event, arm, weight]));

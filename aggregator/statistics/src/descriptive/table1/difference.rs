@@ -34,9 +34,9 @@ pub(super) fn of_means(group: &Moments, reference: &Moments) -> Difference {
     let by_variance = -estimate / (4.0 * pooled);
     let (mut sampling, mut noise) = (0.0, 0.0);
     for (moments, sign) in [(group, 1.0), (reference, -1.0)] {
-        // Fourth moments are not released, so the sampling variance of a variance is that of normal values.
         sampling += moments.mean_sampling / pooled
-            + 2.0 * (by_variance * moments.variance).powi(2) * moments.inverse_size;
+            + 2.0 * sign * by_variance * moments.sampling_covariance / pooled.sqrt()
+            + by_variance * by_variance * moments.variance_sampling;
         let effects = moments.mean_noise.iter().zip(moments.variance_noise);
         noise += effects
             .map(|(mean, variance)| (sign * mean / pooled.sqrt() + by_variance * variance).powi(2))

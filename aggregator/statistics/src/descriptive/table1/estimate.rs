@@ -2,6 +2,7 @@
 
 use std::f64::consts::SQRT_2;
 
+use tributary_analyses::descriptive::CELLS_PER_NUMBER;
 use tributary_analyses::distributions::Z_95;
 
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS};
@@ -11,6 +12,9 @@ pub(super) const MIN_DENOMINATOR_DEVIATIONS: f64 = 6.0;
 
 /// On the scale of [-1, 1], floating-point error can give a constant column a variance up to this.
 const ROUNDING_VARIANCE: f64 = 1e-12;
+
+/// Below this variance on the same scale, floating-point error hides the fourth moment.
+const MIN_VARIANCE_FOR_KURTOSIS: f64 = 1e-6;
 
 /// The first two moments of a numeric column, in its own units.
 #[derive(Debug, Clone, Copy)]
@@ -22,8 +26,10 @@ pub(super) struct Moments {
     pub(super) variance: f64,
     /// The sampling variance of the mean.
     pub(super) mean_sampling: f64,
-    /// The inverse of Kish's effective sample size.
-    pub(super) inverse_size: f64,
+    /// The sampling variance of the variance.
+    pub(super) variance_sampling: f64,
+    /// The sampling covariance of the mean and the variance.
+    pub(super) sampling_covariance: f64,
     /// How one standard deviation of each of the three independent noises (in the sum, the squares and the count) moves
     /// the mean.
     pub(super) mean_noise: [f64; 3],
@@ -32,10 +38,10 @@ pub(super) struct Moments {
 }
 
 impl Moments {
-    /// Estimates them from the group's count and the column's three cells; `None` if there are too few records.
+    /// Estimates them from the group's count and the column's cells; `None` if there are too few records.
     pub(super) fn new(
         records: Cell,
-        [first, second, missing]: [Cell; 3],
+        [first, second, missing, third, fourth]: [Cell; CELLS_PER_NUMBER],
         (min, max): (f64, f64),
         noise: f64,
     ) -> Option<Self> {
@@ -59,8 +65,24 @@ impl Moments {
             f64::NAN
         };
         let variance = (chebyshev + 1.0) / 2.0 - mean * mean;
-        let residual_squares =
-            (second.squares + squares) / 2.0 - 2.0 * mean * first.squares + mean * mean * squares;
+        let [residual_squares, cubes, fourth_powers] = sum_central_powers(
+            squares,
+            [first, second, third, fourth].map(|cell| cell.squares),
+            mean,
+        );
+        let residual_squares = residual_squares.max(0.0);
+        // A record with the residual r moves the mean by r and the variance by r² - variance. Noise can make the sums
+        // of their products impossible, so these are limited to what values within the bounds can give.
+        let (variance_squares, products) = if variance > MIN_VARIANCE_FOR_KURTOSIS {
+            let fourth_powers = fourth_powers.min(residual_squares * (1.0 + mean.abs()).powi(2));
+            let own =
+                (fourth_powers - variance * (2.0 * residual_squares - variance * squares)).max(0.0);
+            let limit = (own * residual_squares).sqrt();
+            (own, (cubes - variance * (first.squares - mean * squares)).max(-limit).min(limit))
+        } else {
+            // These are the values of a normal distribution.
+            (2.0 * variance * variance * squares, 0.0)
+        };
         let variance_by_count = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
         Some(Self {
             count: if noise > 0.0 { count } else { (count * 1e4).round() / 1e4 },
@@ -69,8 +91,9 @@ impl Moments {
                 * half
                 * bessel
                 * if noise > 0.0 || variance > ROUNDING_VARIANCE { variance } else { 0.0 },
-            mean_sampling: half * half * bessel * residual_squares.max(0.0) / (count * count),
-            inverse_size,
+            mean_sampling: half * half * bessel * residual_squares / (count * count),
+            variance_sampling: half.powi(4) * bessel * variance_squares / (count * count),
+            sampling_covariance: half.powi(3) * bessel * products / (count * count),
             mean_noise: [noise, 0.0, -mean * count_noise].map(|effect| effect * half / count),
             variance_noise: [-2.0 * mean * noise, noise / 2.0, variance_by_count]
                 .map(|effect| effect * half * half / count),
@@ -88,6 +111,19 @@ impl Moments {
         let half_width = Z_95 * (self.mean_sampling + sum_squares(self.mean_noise)).sqrt();
         (self.mean - half_width, self.mean + half_width)
     }
+}
+
+/// Returns the sums of the second, third and fourth powers of `x - mean`, from the sums of the four polynomials of `x`
+/// that a numeric column releases.
+fn sum_central_powers(count: f64, [first, second, third, fourth]: [f64; 4], mean: f64) -> [f64; 3] {
+    let squares = f64::midpoint(second, count);
+    let (cubes, fourth_powers) = (first - third / 3.0, (fourth - count + 5.0 * squares) / 4.0);
+    [
+        squares - mean * (2.0 * first - mean * count),
+        cubes - mean * (3.0 * squares - mean * (3.0 * first - mean * count)),
+        fourth_powers
+            - mean * (4.0 * cubes - mean * (6.0 * squares - mean * (4.0 * first - mean * count))),
+    ]
 }
 
 /// The counts of a column's levels, among the records that have a value.

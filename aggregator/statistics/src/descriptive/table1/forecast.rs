@@ -27,8 +27,12 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     for characteristic in &summary.characteristics {
         let (statistic, variance) = match characteristic {
             Characteristic::Number { min, max, .. } => {
-                let moments =
-                    Moments::new(cell(1.0), [-0.5, 0.0, 0.0].map(cell), (*min, *max), noise);
+                let moments = Moments::new(
+                    cell(1.0),
+                    [-0.5, 0.0, 0.0, 0.0, 0.0].map(cell),
+                    (*min, *max),
+                    noise,
+                );
                 ("mean", moments.map(|moments| sum_squares(moments.mean_noise)))
             }
             Characteristic::Category(factor) => {

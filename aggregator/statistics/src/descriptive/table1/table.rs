@@ -4,7 +4,7 @@ use std::f64::consts::SQRT_2;
 
 use serde::Serialize;
 use tributary_analyses::Context;
-use tributary_analyses::descriptive::{Characteristic, Summary};
+use tributary_analyses::descriptive::{CELLS_PER_NUMBER, Characteristic, Summary};
 use tributary_analyses::distributions::Z_95;
 
 use super::difference::{self, Difference, TOO_FEW_RECORDS};
@@ -95,7 +95,7 @@ impl Figures {
         let block = |characteristic: &Characteristic| {
             let (block, cells) = match characteristic {
                 Characteristic::Number { column, min, max } => {
-                    (numeric_block(column, (*min, *max), &groups, offset), 3)
+                    (numeric_block(column, (*min, *max), &groups, offset), CELLS_PER_NUMBER)
                 }
                 Characteristic::Category(factor) => {
                     let levels = level_names(factor, context);
@@ -163,7 +163,7 @@ fn numeric_block(column: &str, bounds: (f64, f64), groups: &[Group], offset: usi
     let estimate = |group: &Group| {
         Moments::new(
             group.cell(0),
-            [0, 1, 2].map(|index| group.cell(offset + index)),
+            std::array::from_fn(|index| group.cell(offset + index)),
             bounds,
             group.noise,
         )

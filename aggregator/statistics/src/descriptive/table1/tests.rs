@@ -129,6 +129,32 @@ fn intervals_cover_sampling_error_and_noise() {
 }
 
 #[test]
+fn the_interval_of_a_difference_allows_for_heavy_tails() {
+    // Times are uniform over a range of 2 and shifted by 3 in arm b. One in fifty is 30 larger.
+    let truth = 3.0 / (1.0_f64 / 3.0 + 900.0 * 0.02 * 0.98).sqrt();
+    for (weight, noise) in [("", 0.0), ("", 0.5), (" --weight weight", 0.0)] {
+        let (mut random, mut covered) = (Random(6), 0);
+        for _ in 0..300 {
+            let row = |index: u32| {
+                let (arm, tail) = (f64::from(index % 2), f64::from(random.uniform() < 0.02));
+                [
+                    2.0 * random.uniform() + 3.0 * arm + 30.0 * tail,
+                    0.0,
+                    arm,
+                    0.0,
+                    4.0 * random.uniform(),
+                ]
+            };
+            let rows: Vec<Row> = (0..4000).map(row).collect();
+            let report =
+                analyse(&format!("--by arm --columns time{weight}"), &rows, noise, &mut random);
+            covered += u32::from(covers(&report.unwrap().json["differences"][0], truth));
+        }
+        assert!((273..=296).contains(&covered), "noise {noise}{weight}: {covered} of 300");
+    }
+}
+
+#[test]
 fn figures_that_noise_dominates_are_withheld() {
     let report =
         analyse("--by arm --columns time,stage", &pattern(), 20.0, &mut Random(5)).unwrap();
