@@ -117,9 +117,9 @@ impl Question {
     /// Parses the condition of a `--where` option, as a question that counts the matching rows.
     ///
     /// # Errors
-    /// If the text is anything but one condition. Positions are those in `SELECT COUNT(*) FROM t WHERE condition`.
+    /// If the text is anything but one condition. In positions, the condition begins on line 2.
     pub fn from_condition(condition: &str) -> Result<Self, Refusal> {
-        let question = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE {condition}"))?;
+        let question = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE\n{condition}"))?;
         let Self { groups, having, order, limit, offset, .. } = &question;
         if groups.is_empty()
             && having.is_none()

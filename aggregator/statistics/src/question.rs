@@ -3,7 +3,7 @@
 use anyhow::{Context as _, anyhow, bail, ensure};
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec, Selection, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
-use tributary_sql::{Kind, Question};
+use tributary_sql::{Kind, Question, Refusal};
 
 use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
 
@@ -36,7 +36,7 @@ impl<'a> AnalysisQuestion<'a> {
             "this request measures nothing and costs nothing: leave out --epsilon, --where and --plan"
         );
         let condition = options.condition.as_deref().map(Question::from_condition);
-        let condition = condition.transpose().context("--where")?;
+        let condition = condition.transpose().map_err(locate_in_condition).context("--where")?;
         Ok(Self { request, options, condition, named_columns: request.columns()? })
     }
 
@@ -121,10 +121,11 @@ impl<'a> AnalysisQuestion<'a> {
         let filtered = self.condition.as_ref().map(|condition| {
             condition.ask_with_remarks(columns, &tributary_sql::Options::default())
         });
-        let (mut read, filter, remarks) = match filtered.transpose().context("--where")? {
-            Some((counting, remarks)) => (counting.columns, counting.filter, remarks),
-            None => Default::default(),
-        };
+        let (mut read, filter, remarks) =
+            match filtered.transpose().map_err(locate_in_condition).context("--where")? {
+                Some((counting, remarks)) => (counting.columns, counting.filter, remarks),
+                None => Default::default(),
+            };
         for name in analysis.method().columns() {
             let column = query_column(schema.column(&name)?);
             if let Some(known) =
@@ -176,6 +177,11 @@ fn check_same_reading(name: &str, condition: &Column, analysis: &Column) -> anyh
             "--where reads {name} in another way than the analysis does: compare it only with its listed values, or with whole days"
         ),
     }
+}
+
+/// Converts a position in the text that [`Question::from_condition`] parses to one in the text that the user typed.
+fn locate_in_condition(refusal: Refusal) -> Refusal {
+    Refusal { line: refusal.line.saturating_sub(1), ..refusal }
 }
 
 fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {

@@ -147,3 +147,12 @@ fn an_empty_level_is_an_error_without_noise_and_withheld_with_noise() {
     assert!(terms[1]["estimate"].is_f64() && terms[3]["withheld"].is_string(), "{terms}");
     assert_eq!([&terms[3]["estimate"], &report.json["covariance"][1][3]], [&Value::Null; 2]);
 }
+
+#[test]
+fn a_mistake_in_the_condition_has_its_position_in_the_option() {
+    let request: RegressArgs = parse(&["time ~ arm"]).unwrap();
+    // `parse` appends the table's name, which becomes the value of `--person`.
+    let options: crate::Options = parse(&["--where", "time > 1 AND )", "--person"]).unwrap();
+    let error = crate::AnalysisQuestion::new(&request, &options).err().unwrap();
+    assert!(format!("{error:#}").starts_with("--where: line 1, column 14:"), "{error:#}");
+}
