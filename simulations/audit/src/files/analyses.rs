@@ -67,6 +67,17 @@ pub fn add_planted_analyses(
             ("survival", compile::<SurvivalArgs>(&["Surv(time, y) ~ g"], has_persons)?),
             ("table1", compile::<Table1Args>(&["--by", "y", "--columns", "x,g"], has_persons)?),
             (
+                "survival.weighted",
+                compile::<SurvivalArgs>(&["Surv(time, y) ~ g", "--weight", "w"], has_persons)?,
+            ),
+            (
+                "table1.weighted",
+                compile::<Table1Args>(
+                    &["--columns", "x,g", "--weight", "w", "--where", "y = 1"],
+                    has_persons,
+                )?,
+            ),
+            (
                 "synthesize",
                 compile::<SynthesizeArgs>(
                     &["--out", "unused", "--columns", "x,g,y", "--target", "y"],
