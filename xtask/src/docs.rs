@@ -46,7 +46,8 @@ impl SiteTools {
     pub fn install(repo: &Repo) -> Result<Self> {
         let root = repo.root().to_owned();
         let requirements = &[root.join("docs/site/requirements.txt")];
-        let venv = Venv { name: "MkDocs", requirements, no_deps_package: None, probe: "import mkdocs" };
+        let venv =
+            Venv { name: "MkDocs", requirements, no_deps_package: None, probe: "import mkdocs" };
         let python = venv.ensure(&root.join("target/docs-venv"), |_, command| show(command))?;
         Ok(Self { root, python })
     }

@@ -120,10 +120,12 @@ fn a_released_decoder_says_the_same_in_transformers() {
 
 /// Texts of 33, 22 and 11 bytes, then padding; the last value of a row is the mask where there is one.
 fn texts(masked: bool) -> Vec<f32> {
-    let token = |row: usize, i: usize| if i < 33 - 11 * row {
-        ((i * i * 31 + 7 * i + row) % 257) as f32
-    } else {
-        tributary_data::PADDING
+    let token = |row: usize, i: usize| {
+        if i < 33 - 11 * row {
+            ((i * i * 31 + 7 * i + row) % 257) as f32
+        } else {
+            tributary_data::PADDING
+        }
     };
     let row = |row| (0..33).map(move |i| token(row, i)).chain(masked.then_some(256.0));
     (0..3).flat_map(row).collect()

@@ -20,7 +20,10 @@ pub const MOVED_MODULES: &[(&str, &str)] = &[
     ("tributary_server::portal", "tributary_portal"),
     ("tributary_server::portal::answers", "tributary_portal::content::answers"),
     ("tributary_server::portal::page_content", "tributary_portal::request::page_content"),
-    ("tributary_server::portal::organisation::enter", "tributary_portal::organisation::sign_in_flow"),
+    (
+        "tributary_server::portal::organisation::enter",
+        "tributary_portal::organisation::sign_in_flow",
+    ),
     ("tributary_server::studies::room", "tributary_control_plane::studies::quota"),
     ("tributary_server::hub::books", "tributary_server::hub::ledger_heads"),
     ("tributary_daemon::follow", "tributary_daemon::notifications"),

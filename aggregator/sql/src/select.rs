@@ -157,8 +157,9 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
         || !select.sort_by.is_empty()
         || !select.named_window.is_empty();
     if unusual {
-        let problem = "a query is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
-            refuse(Location::empty(), problem)
+        let problem =
+            "a query is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
+        refuse(Location::empty(), problem)
     } else {
         Ok(())
     }

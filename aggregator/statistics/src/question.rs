@@ -3,7 +3,7 @@
 use anyhow::{Context as _, anyhow, bail, ensure};
 use tributary_job::query::{Column, MAX_VALUES, QuerySpec, Selection, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
-use tributary_sql::{Kind, Question, Refusal};
+use tributary_sql::{Kind, ParsedQuery, Refusal};
 
 use crate::{ColumnInfo, ColumnKind, Options, Request, Schema};
 

@@ -258,10 +258,12 @@ impl Render for Table {
     fn render(&self) -> Markup {
         let headings = self.headings.iter().enumerate();
         let columns: Vec<Column<'_>> = headings
-            .map(|(at, heading)| if self.numeric_columns.contains(&at) {
-                Column::Number(heading)
-            } else {
-                Column::Text(heading)
+            .map(|(at, heading)| {
+                if self.numeric_columns.contains(&at) {
+                    Column::Number(heading)
+                } else {
+                    Column::Text(heading)
+                }
             })
             .collect();
         let rows: Vec<Vec<Markup>> =

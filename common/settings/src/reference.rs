@@ -259,11 +259,8 @@ fn format_default(value: &Value) -> Option<String> {
         Value::Number(number) if number.is_f64() => {
             let exact = number.as_f64()?;
             let short = exact as f32;
-            let text = if f64::from(short) == exact {
-                short.to_string()
-            } else {
-                exact.to_string()
-            };
+            let text =
+                if f64::from(short) == exact { short.to_string() } else { exact.to_string() };
             Some(format!("`{text}`"))
         }
         other => Some(format!("`{other}`")),

@@ -115,11 +115,10 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
             merged.extend(value.spellings.iter().map(|(text, ..)| *text))
         } else {
             // Ties go to the first spelling. Avoid forms like `1001.0`, which are artefacts of floating-point
-                // columns.
-                let rank =
-                    |(text, count, _): &&(&str, usize, usize)| (!text.ends_with(".0"), *count);
-                let usual = value.spellings.iter().rev().max_by_key(rank);
-                merged.extend(usual.map(|(text, ..)| *text));
+            // columns.
+            let rank = |(text, count, _): &&(&str, usize, usize)| (!text.ends_with(".0"), *count);
+            let usual = value.spellings.iter().rev().max_by_key(rank);
+            merged.extend(usual.map(|(text, ..)| *text));
         }
     }
     merged

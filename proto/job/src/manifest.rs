@@ -125,11 +125,8 @@ impl Manifest {
     /// Checks the specification and that the roster is the one it names.
     pub fn validate(&self) -> Result<(), ManifestError> {
         // A refusal is a single line, so only the first error is reported.
-        let checked = if self.is_simulated() {
-            self.spec.validate_simulated()
-        } else {
-            self.spec.validate()
-        };
+        let checked =
+            if self.is_simulated() { self.spec.validate_simulated() } else { self.spec.validate() };
         checked.map_err(SpecError::first)?;
         for (since, feature) in features(&self.spec) {
             if self.version()? < since {

@@ -51,10 +51,12 @@ fn prepare(node: &Node, allows: bool) {
         "operations = [\"statistics\", \"training\"]"
     };
     node.edit("policy.toml", |policy| {
-        let line = |line: &str| if line.starts_with("operations = ") {
-            format!("{operations}\n")
-        } else {
-            format!("{line}\n")
+        let line = |line: &str| {
+            if line.starts_with("operations = ") {
+                format!("{operations}\n")
+            } else {
+                format!("{line}\n")
+            }
         };
         let policy: String = policy.lines().map(line).collect();
         policy.replace("required = false", "required = true") + AUTOMATIC

@@ -62,8 +62,10 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
     let (programs, has_databases) = std::thread::scope(|scope| -> Result<_> {
         let installed = scope.spawn(|| install(repo, args));
         let site = if args.quick { Vec::new() } else { site_steps(repo)? };
-        for mut step in
-            python::steps(repo)?.into_iter().chain(site).chain(steps_before_tests(repo, args.no_torch))
+        for mut step in python::steps(repo)?
+            .into_iter()
+            .chain(site)
+            .chain(steps_before_tests(repo, args.no_torch))
         {
             took.push((step.title, timed(&mut step)?));
         }

@@ -191,10 +191,8 @@ impl MaskedWindows {
         for part in own.chunks(self.context - before.len() - after.len()) {
             row.clear();
             row.extend_from_slice(before);
-            row.extend(part.iter().map(|token| if *token == self.separator {
-                input_only_token(*token)
-            } else {
-                *token as f32
+            row.extend(part.iter().map(|token| {
+                if *token == self.separator { input_only_token(*token) } else { *token as f32 }
             }));
             row.extend_from_slice(after);
             row.resize(self.context, PADDING);

@@ -171,11 +171,13 @@ const FOLDER_ADVICE: &str = "it is a folder without Parquet files: use --format 
 pub fn open(path: &Path, reading: ReadOptions) -> Result<Box<dyn Table>, DataError> {
     let (types, zone) = (reading.types.clone(), reading.zone.clone());
     let table: Result<Box<dyn Table>, DataError> = match (reading.format, reading.shape) {
-        (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => if path.is_dir() {
-            Err(DataError::Malformed(FOLDER_ADVICE.to_owned()))
-        } else {
-            text_file::open(path, &reading)
-        },
+        (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => {
+            if path.is_dir() {
+                Err(DataError::Malformed(FOLDER_ADVICE.to_owned()))
+            } else {
+                text_file::open(path, &reading)
+            }
+        }
         (Format::Parquet, _) if path.is_dir() => match ParquetFolder::new(path, &reading) {
             Err(DataError::Empty) => Err(DataError::Malformed(FOLDER_ADVICE.to_owned())),
             table => table.map(|t| Box::new(t) as _),

@@ -184,10 +184,12 @@ impl<'a> Columns<'a> {
         let line = row.line();
         match read {
             Err(problem) => Some(problem.error(line, self.spec)),
-            Ok(bad) => bad.first.map(|(column, is_no_date)| if is_no_date {
-                DataError::Date { line, column: column.to_owned() }
-            } else {
-                DataError::Number { line, column: column.to_owned() }
+            Ok(bad) => bad.first.map(|(column, is_no_date)| {
+                if is_no_date {
+                    DataError::Date { line, column: column.to_owned() }
+                } else {
+                    DataError::Number { line, column: column.to_owned() }
+                }
             }),
         }
     }

@@ -55,12 +55,13 @@ fn save(path: &Path, bytes: impl AsRef<[u8]>) {
 
 /// Valid CSV, with quotation marks where they are needed or around every cell.
 pub fn csv(rows: &[Row], separator: &str, quotes_all: bool) -> String {
-    let cell =
-        |text: &str| if quotes_all || text.contains(['"', '\n']) || text.contains(separator) {
+    let cell = |text: &str| {
+        if quotes_all || text.contains(['"', '\n']) || text.contains(separator) {
             format!("\"{}\"", text.replace('"', "\"\""))
         } else {
             text.to_owned()
-        };
+        }
+    };
     let lines = [Row::NAMES].into_iter().chain(rows.iter().map(Row::cells));
     lines.map(|cells| cells.map(cell).join(separator) + "\n").collect()
 }

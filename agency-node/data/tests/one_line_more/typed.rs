@@ -112,10 +112,12 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     for comma in [false, true] {
         let far = distance_moved(path, "", &question(), |more| {
             let number = |row: i64| (row % 17) as f64 / 2.0;
-            let text = |row| if comma {
-                number(row).to_string().replace('.', ",")
-            } else {
-                number(row).to_string()
+            let text = |row| {
+                if comma {
+                    number(row).to_string().replace('.', ",")
+                } else {
+                    number(row).to_string()
+                }
             };
             let x = if more {
                 Cells::Text((0..ROWS).map(text).chain(["V17".to_owned()]).collect())
@@ -252,7 +254,7 @@ fn a_row_that_is_nobody_s_takes_no_person_out() {
         let (rows, all) = (0..ROWS, ROWS + i64::from(more));
         let who = if more {
             // As floating-point numbers, which lose their last digits.
-Cells::Decimal(rows.map(|row| who(row) as f64).chain([f64::NAN]).collect())
+            Cells::Decimal(rows.map(|row| who(row) as f64).chain([f64::NAN]).collect())
         } else {
             Cells::Whole(rows.map(who).collect())
         };

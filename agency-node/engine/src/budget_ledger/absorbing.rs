@@ -40,11 +40,13 @@ impl BudgetLedger {
                 _ => None,
             })
             .collect();
-        let counted = |earlier: &BudgetAccount| if absorbed > common {
-            (earlier.committed(), earlier.delta_terms())
-        } else {
-            // A job with no further release in the other ledger consumes no further delta.
-(earlier.charged_without(&released), earlier.delta_terms_without(&released))
+        let counted = |earlier: &BudgetAccount| {
+            if absorbed > common {
+                (earlier.committed(), earlier.delta_terms())
+            } else {
+                // A job with no further release in the other ledger consumes no further delta.
+                (earlier.charged_without(&released), earlier.delta_terms_without(&released))
+            }
         };
         let after = Self::replay(other)?;
         let before = Self::replay(other.get(..known).unwrap_or_default())?.with_merges_from(&after);

@@ -324,11 +324,7 @@ impl Engine {
         if tomorrow.is_none_or(|tomorrow| study.asked.on > tomorrow.date().to_string()) {
             return Err(StudyOfferError::FromFuture(study.asked.on));
         }
-        if is_over(&study, now) {
-            Err(StudyOfferError::Expired(study.until))
-        } else {
-            Ok(study)
-        }
+        if is_over(&study, now) { Err(StudyOfferError::Expired(study.until)) } else { Ok(study) }
     }
 
     /// Persists a study and adds it to the consent state.

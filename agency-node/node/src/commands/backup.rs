@@ -138,11 +138,7 @@ async fn restore(
     keys: Option<&Path>,
     later_charges: &LaterCharges,
 ) -> anyhow::Result<()> {
-    let _lock = if path.exists() {
-        Some(DirLock::take(path, "backup restore")?)
-    } else {
-        None
-    };
+    let _lock = if path.exists() { Some(DirLock::take(path, "backup restore")?) } else { None };
     let has_head = LedgerHeadFile::in_dir(path).read()?.is_some();
     ensure!(
         has_head || later_charges.book.is_some() || later_charges.write_off,

@@ -372,11 +372,11 @@ mod tests {
                 remove(&context().await, "jane").await.unwrap()
             } else {
                 let gone = Change::RemoveSteward("jane");
-                    context()
-                        .await
-                        .record(&steward_event("removed", "jane", public.fingerprint()), gone)
-                        .await
-                        .unwrap();
+                context()
+                    .await
+                    .record(&steward_event("removed", "jane", public.fingerprint()), gone)
+                    .await
+                    .unwrap();
             }
             register_steward(&context().await, "jane".to_owned(), public).await.unwrap();
             let after = context().await;

@@ -8,5 +8,8 @@ pub const MOVED_MODULES: &[(&str, &str)] = &[
     ("tributary_node::aside", "tributary_node::state::ledger_handover"),
     ("tributary_node::notices", "tributary_node::monitoring::notifications"),
     ("tributary_node::records", "tributary_node::datasets::records"),
-    ("tributary_node::records::postgres::questions", "tributary_node::datasets::records::postgres::query_pushdown"),
+    (
+        "tributary_node::records::postgres::questions",
+        "tributary_node::datasets::records::postgres::query_pushdown",
+    ),
 ];

@@ -23,11 +23,8 @@ pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, Priv
     let images = images(x)?;
     let dims = images.dim().saturating_sub(2);
     let window = pad_dims(&step.size, dims, 1);
-    let stride = if step.stride.is_empty() {
-        window.clone()
-    } else {
-        pad_dims(&step.stride, dims, 1)
-    };
+    let stride =
+        if step.stride.is_empty() { window.clone() } else { pad_dims(&step.stride, dims, 1) };
     let padding = pad_dims(&step.padding, dims, 0);
     let (to, ceil, with_padding) = (pad_dims(&step.to, dims, 1), step.ceil, !step.without_padding);
     let none = None::<i64>;

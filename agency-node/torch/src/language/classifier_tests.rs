@@ -89,10 +89,12 @@ fn base_of(
 }
 
 fn rows(count: usize) -> Vec<f32> {
-    let token = |row: usize, i: usize| if i < CONTEXT - row % CONTEXT {
-        ((row * 31 + i * i * 7 + i) % TOKENS) as f32
-    } else {
-        PADDING
+    let token = |row: usize, i: usize| {
+        if i < CONTEXT - row % CONTEXT {
+            ((row * 31 + i * i * 7 + i) % TOKENS) as f32
+        } else {
+            PADDING
+        }
     };
     (0..count).flat_map(|row| (0..CONTEXT).map(move |i| token(row, i))).collect()
 }
@@ -141,11 +143,8 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
             start = end;
         }
         let persons = units.iter().any(|n| *n > 1);
-        let batch = if persons {
-            Batch::with_units(view(), &labels, &units).unwrap()
-        } else {
-            batch
-        };
+        let batch =
+            if persons { Batch::with_units(view(), &labels, &units).unwrap() } else { batch };
         let found = trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap();
         let off: Vec<f64> = found.sum.iter().zip(&wanted).map(|(a, b)| a - b).collect();
         assert!(norm(&off) < 0.02 * norm(&wanted), "{units:?}: {}", norm(&off) / norm(&wanted));

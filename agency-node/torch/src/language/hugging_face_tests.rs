@@ -91,11 +91,13 @@ fn release(folder: &Path, model: &Encoder) -> Vec<f32> {
 
 /// Texts of 20, 13 and 6 bytes.
 fn texts() -> Vec<f32> {
-    let token = |row: usize, i: usize| if i < CONTEXT - 7 * row {
-        // RoBERTa's padding token is number 1, which no text has.
-(2 + (i * i * 31 + 7 * i + row) % 254) as f32
-    } else {
-        PADDING
+    let token = |row: usize, i: usize| {
+        if i < CONTEXT - 7 * row {
+            // RoBERTa's padding token is number 1, which no text has.
+            (2 + (i * i * 31 + 7 * i + row) % 254) as f32
+        } else {
+            PADDING
+        }
     };
     (0..3).flat_map(|row| (0..CONTEXT).map(move |i| token(row, i))).collect()
 }

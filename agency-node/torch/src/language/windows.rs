@@ -23,10 +23,8 @@ pub(super) fn make_inputs(rows: Rows<'_>, tokens: usize) -> Inputs {
         let found = if padded { found } else { Vec::new() };
         token_ids.extend(found.iter().take(context).map(|(token, _)| i64::from(*token)));
         token_ids.resize(number * context, 0);
-        let target = |(token, is_learned): &(u32, bool)| if *is_learned {
-            i64::from(*token)
-        } else {
-            IGNORED
+        let target = |(token, is_learned): &(u32, bool)| {
+            if *is_learned { i64::from(*token) } else { IGNORED }
         };
         targets.extend(found.iter().skip(1).map(target));
         targets.resize(number * context, IGNORED);

@@ -47,13 +47,13 @@ pub(crate) fn gradients(
     let uses_kernels = parameters.kind() == Kind::Float && parameters.device() == Device::Cpu;
     let by_parameter = if uses_kernels {
         let merged =
-                |(id, forms)| -> Result<_, PrivateError> { Ok((id, no_grad(|| merge(forms))?)) };
-            Parts::Kernels(by_parameter.into_iter().map(merged).collect::<Result<_, _>>()?)
+            |(id, forms)| -> Result<_, PrivateError> { Ok((id, no_grad(|| merge(forms))?)) };
+        Parts::Kernels(by_parameter.into_iter().map(merged).collect::<Result<_, _>>()?)
     } else {
         let part = |(id, forms)| -> Result<_, PrivateError> {
-                Ok(Part { id, shape: parameters.value(id)?.size(), forms })
-            };
-            Parts::Tensors(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
+            Ok(Part { id, shape: parameters.value(id)?.size(), forms })
+        };
+        Parts::Tensors(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
     };
     Ok(Gradients { by_parameter, units: rows, dimension: parameters.dimension() })
 }

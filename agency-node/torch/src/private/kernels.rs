@@ -189,11 +189,7 @@ impl Fused {
     /// `a * b + c`.
     #[inline(always)]
     fn apply<T: Real>(self, a: T, b: T, c: T) -> T {
-        if self.0 {
-            a.fused(b, c)
-        } else {
-            a * b + c
-        }
+        if self.0 { a.fused(b, c) } else { a * b + c }
     }
 }
 

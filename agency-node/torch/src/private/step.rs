@@ -109,16 +109,16 @@ fn sum_by_person(
                 None
             } else {
                 person_gradient.fill(0.0);
-                    for first in rows.clone().step_by(microbatch) {
-                        let rows = first..rows.end.min(first + microbatch);
-                        read_gradient(network, parameters, inputs, rows, |first, values| {
-                            person_gradient[first..]
-                                .iter_mut()
-                                .zip(values)
-                                .for_each(|(sum, v)| *sum += v);
-                        })?;
-                    }
-                    weighting.factor(squared_norm(person_gradient) * rounding)
+                for first in rows.clone().step_by(microbatch) {
+                    let rows = first..rows.end.min(first + microbatch);
+                    read_gradient(network, parameters, inputs, rows, |first, values| {
+                        person_gradient[first..]
+                            .iter_mut()
+                            .zip(values)
+                            .for_each(|(sum, v)| *sum += v);
+                    })?;
+                }
+                weighting.factor(squared_norm(person_gradient) * rounding)
             };
             match factor {
                 Some(factor) => add_row(person_gradient, factor, &mut out.sum),
@@ -166,10 +166,8 @@ pub fn plain_gradient(
     let leaves = tape.leaves();
     let loss = losses.f_sum(losses.kind())?;
     let gradients = Tensor::f_run_backward(&[loss], &leaves, false, false)?;
-    let filled = |(gradient, leaf): (Tensor, &Tensor)| if gradient.defined() {
-        Ok(gradient)
-    } else {
-        Ok(leaf.f_detach()?.f_zeros_like()?)
+    let filled = |(gradient, leaf): (Tensor, &Tensor)| {
+        if gradient.defined() { Ok(gradient) } else { Ok(leaf.f_detach()?.f_zeros_like()?) }
     };
     gradients.into_iter().zip(&leaves).map(filled).collect()
 }

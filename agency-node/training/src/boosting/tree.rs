@@ -149,14 +149,16 @@ impl TreeBuilder<'_> {
         let missing = sums.len() - 1;
         let last = chosen.iter().copied().filter(|bin| *bin != missing).max();
         // Empty bins follow the threshold, or else go to the larger child.
-        let goes_first = |bin: usize| if sums[bin][1] > 0.0 {
-            chosen.contains(&bin)
-        } else {
-            if ordered && bin != missing {
+        let goes_first = |bin: usize| {
+            if sums[bin][1] > 0.0 {
+                chosen.contains(&bin)
+            } else {
+                if ordered && bin != missing {
                     last.is_some_and(|last| bin < last)
                 } else {
                     first_is_larger
                 }
+            }
         };
         Some((at, (0..sums.len()).map(goes_first).collect()))
     }

@@ -102,11 +102,8 @@ pub fn train_corrected(
     }
     let mut rng = ChaCha20Rng::seed_from_u64(settings.seed);
     let has_proximal_term = settings.proximal > 0.0;
-    let (mut parameters, initial) = if has_proximal_term {
-        (initial.clone(), initial)
-    } else {
-        (initial, Vec::new())
-    };
+    let (mut parameters, initial) =
+        if has_proximal_term { (initial.clone(), initial) } else { (initial, Vec::new()) };
     let batch = settings.batch_size.max(1);
     let shift = correction.map_or(&[][..], |correction| correction.shift);
     let mut steps_left = correction.map(|correction| correction.steps as usize);

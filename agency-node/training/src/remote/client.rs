@@ -154,10 +154,12 @@ impl RemoteTrainer {
                 break;
             }
         }
-        let check_length = |length: usize, limit: usize| if length <= limit {
-            Ok(length)
-        } else {
-            Err(io::Error::new(ErrorKind::InvalidData, "an answer that is too long"))
+        let check_length = |length: usize, limit: usize| {
+            if length <= limit {
+                Ok(length)
+            } else {
+                Err(io::Error::new(ErrorKind::InvalidData, "an answer that is too long"))
+            }
         };
         Ok(Ok(match answer {
             Answer::Refused(refusal) => return Ok(Err(refusal)),

@@ -187,10 +187,12 @@ fn survival_job() -> String {
 
 /// Times for the labels of [`rows`]: those that are 1 have the event, and the earlier, the larger their number.
 fn times(labels: &[f32]) -> Vec<f32> {
-    let of = |(at, label): (usize, &f32)| if *label > 0.5 {
-        [0.0, 0.5, 1.0, 2.0, 6.9][at % 5]
-    } else {
-        [-0.0, -2.5, -4.0, -7.0, -30.0][at % 5]
+    let of = |(at, label): (usize, &f32)| {
+        if *label > 0.5 {
+            [0.0, 0.5, 1.0, 2.0, 6.9][at % 5]
+        } else {
+            [-0.0, -2.5, -4.0, -7.0, -30.0][at % 5]
+        }
     };
     labels.iter().enumerate().map(of).collect()
 }
@@ -255,7 +257,7 @@ fn hazards_are_learned_from_the_baseline_on() {
             let clip = operation.clip_norm();
             let sum = if operation.operation.is_training() {
                 let sum = trainer.table_sum(&state.parameters, (&table, &norm), &units, clip);
-                    sum.unwrap().unwrap().sum
+                sum.unwrap().unwrap().sum
             } else {
                 trainer.table_counts(&table, &units, clip).unwrap().unwrap()
             };

@@ -66,7 +66,7 @@ impl Client {
             let expected = expected.map(|expected| {
                 if expected.project.is_some() && expected.agencies.is_empty() {
                     // The study inherits the agencies of its project.
-Study { agencies: stored.study.agencies.clone(), ..expected }
+                    Study { agencies: stored.study.agencies.clone(), ..expected }
                 } else {
                     expected
                 }

@@ -25,7 +25,7 @@ use tributary_transport::{Member, RevocationSet, Revocations, Role};
 
 use super::*;
 use crate::content::figures::tests::{begun, queued, without_spread};
-use crate::fixtures::catalogue::{store_with_agency, card_with_title};
+use crate::fixtures::catalogue::{card_with_title, store_with_agency};
 use crate::request::access::PAGES;
 
 const SCRIPT: &str = "<script>alert(1)</script>";

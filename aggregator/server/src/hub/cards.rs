@@ -120,12 +120,12 @@ mod tests {
     use tributary_wire::session::{Dataset, FromNode};
 
     use super::*;
-    use crate::fixtures::catalogue::{enrolled, published};
+    use crate::fixtures::catalogue::{published_card, store_with_agency};
     use crate::hub::FromSession;
 
     /// A hub over a store in which `nih` is enrolled with a key.
     async fn hub(key: &Identity) -> (tempfile::TempDir, Hub) {
-        let (dir, store) = enrolled(key).await;
+        let (dir, store) = store_with_agency(key).await;
         let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
         let identity = Arc::new(Identity::generate().unwrap());
         (dir, Hub::new(store, identity, timeouts, Capacity::default()))
@@ -177,13 +177,13 @@ mod tests {
         assert!(received.try_recv().is_err());
         assert_eq!(kept(&hub).await, None);
 
-        let (text, signature) = published(&key, "nih", "flights");
+        let (text, signature) = published_card(&key, "nih", "flights");
         let mut received = open(&mut hub, 2, Some(card_digest(&text).0)).await;
         let dataset = DatasetName::new("flights").unwrap();
         assert_eq!(received.try_recv(), Ok(ToNode::CardRequest { dataset: dataset.clone() }));
         let other = Identity::generate().unwrap();
-        let forged = published(&other, "nih", "flights");
-        let misplaced = published(&key, "nih", "toys");
+        let forged = published_card(&other, "nih", "flights");
+        let misplaced = published_card(&key, "nih", "toys");
         for (card, signature) in [forged, misplaced, (b"{}".to_vec(), [0; 64])] {
             let frame = FromNode::Card(Card { dataset: dataset.clone(), card, signature });
             hub.on_session(FromSession::Frame { id: 2, agency: "nih".into(), frame })

@@ -63,20 +63,18 @@ impl Hub {
         let stored = projects.iter().find(|stored| stored.name == name);
         let open = stored.filter(|stored| stored.closed_at.is_none());
         let project = open.map(Project::from_stored).transpose()?;
-        Ok(Some(
-            if project.is_some_and(|project| project.until >= format_utc_date(unix_now())) {
-                ProjectBlocker::Waits(Wait {
-                    reason: WaitReason::ProjectNotJoined {
-                        agencies: out.iter().map(|name| (*name).to_owned()).collect(),
-                    },
-                    text: format!(
-                        "waiting for {} to join project {name}; `aggregator project show {name}` shows their answers",
-                        out.join(", ")
-                    ),
-                })
-            } else {
-                ProjectBlocker::Over(format!("project {name} is over"))
-            },
-        ))
+        Ok(Some(if project.is_some_and(|project| project.until >= format_utc_date(unix_now())) {
+            ProjectBlocker::Waits(Wait {
+                reason: WaitReason::ProjectNotJoined {
+                    agencies: out.iter().map(|name| (*name).to_owned()).collect(),
+                },
+                text: format!(
+                    "waiting for {} to join project {name}; `aggregator project show {name}` shows their answers",
+                    out.join(", ")
+                ),
+            })
+        } else {
+            ProjectBlocker::Over(format!("project {name} is over"))
+        }))
     }
 }

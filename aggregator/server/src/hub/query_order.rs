@@ -25,10 +25,12 @@ impl QueryOrder {
     pub(super) fn sort(&self, queue: &mut [QueuedJob], is_query: impl Fn(&QueuedJob) -> bool) {
         let mut questions: Vec<QueuedJob> =
             queue.iter().filter(|job| is_query(job)).cloned().collect();
-        questions.sort_by_key(|job| if job.first {
-            (0, 0)
-        } else {
-            (1, self.newest.get(&job.submitter).copied().unwrap_or(0))
+        questions.sort_by_key(|job| {
+            if job.first {
+                (0, 0)
+            } else {
+                (1, self.newest.get(&job.submitter).copied().unwrap_or(0))
+            }
         });
         let places = queue.iter_mut().filter(|job| is_query(job));
         places.zip(questions).for_each(|(place, question)| *place = question);

@@ -93,7 +93,7 @@ mod tests {
     use tributary_wire::{PROTOCOL_VERSION, Text};
 
     use super::*;
-    use crate::fixtures::catalogue::enrolled;
+    use crate::fixtures::catalogue::store_with_agency;
 
     fn hello(withdrawals: Vec<Withdrawal>) -> Hello {
         Hello {
@@ -129,7 +129,7 @@ mod tests {
     #[tokio::test]
     async fn a_withdrawal_is_kept_once_if_its_agency_has_signed_it() {
         let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
-        let (_dir, store) = enrolled(&key).await;
+        let (_dir, store) = store_with_agency(&key).await;
         let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
         let identity = Arc::new(Identity::generate().unwrap());
         let mut hub = Hub::new(store, identity, timeouts, Capacity::default());

@@ -52,7 +52,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         let known = if self.has_table("federation").await? {
             let known = query_scalar::<Vec<u8>>("SELECT signing_key FROM federation");
-                known.fetch_optional(&self.pool).await?
+            known.fetch_optional(&self.pool).await?
         } else {
             None
         };

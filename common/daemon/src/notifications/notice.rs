@@ -98,10 +98,12 @@ pub(super) fn safe_text(text: &str) -> String {
 /// Defangs URLs, because a notification carries the daemon's name but may quote untrusted text. Dots are escaped too,
 /// since mail clients turn bare host names into links.
 fn without_links(text: &str) -> String {
-    let word = |word: &str| if word.contains("://") || word.to_ascii_lowercase().contains("www.") {
-        word.replace("://", "[:]//").replace('.', "[.]")
-    } else {
-        word.to_owned()
+    let word = |word: &str| {
+        if word.contains("://") || word.to_ascii_lowercase().contains("www.") {
+            word.replace("://", "[:]//").replace('.', "[.]")
+        } else {
+            word.to_owned()
+        }
     };
     text.split_inclusive(' ').map(word).collect()
 }

@@ -23,11 +23,8 @@ pub(super) fn build_request(
     let record = |Notification { id, at, kind, text, line, .. }: &Notification| {
         let seconds = |at: Moment| at.days * 86_400 + i64::from(at.seconds.unwrap_or(0));
         let nanos = i128::from(Moment::parse(at).map_or(0, seconds).max(0)) * 1_000_000_000;
-        let (kind, body) = if is_whole_log && !line.is_empty() {
-            ("record", line)
-        } else {
-            (kind.as_str(), text)
-        };
+        let (kind, body) =
+            if is_whole_log && !line.is_empty() { ("record", line) } else { (kind.as_str(), text) };
         json!({
             "timeUnixNano": nanos.to_string(),
             "severityNumber": INFO,

@@ -181,10 +181,12 @@ impl Target {
         let is_whole_log = self.kinds.is_none();
         match &self.transport {
             Transport::File(path) => {
-                let line = |notice: &Notification| if is_whole_log {
-                    format!("{}\n", notice.line)
-                } else {
-                    format!("{}\n", notice.to_json(sender))
+                let line = |notice: &Notification| {
+                    if is_whole_log {
+                        format!("{}\n", notice.line)
+                    } else {
+                        format!("{}\n", notice.to_json(sender))
+                    }
                 };
                 let lines: String = notices.iter().map(line).collect();
                 file::append(path, &lines)

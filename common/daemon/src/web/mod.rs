@@ -116,11 +116,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Tls>, pages: Router) -> In
 /// Returns the maximum number of concurrent connections from `address`.
 fn connection_limit(address: IpAddr) -> usize {
     // A dual-stack listener sees 127.0.0.1 as ::ffff:127.0.0.1.
-    if address.to_canonical().is_loopback() {
-        MAX_CONNECTIONS
-    } else {
-        MAX_CONNECTIONS_PER_ADDRESS
-    }
+    if address.to_canonical().is_loopback() { MAX_CONNECTIONS } else { MAX_CONNECTIONS_PER_ADDRESS }
 }
 
 /// Builds an HTML response. With `reload`, the browser refreshes the page after that many seconds.

@@ -121,10 +121,12 @@ impl Reader<'_> {
         let year = self.read_digits(4)?;
         let mark = *self.0.first().filter(|byte| matches!(byte, b'-' | b'/' | b'.'))?;
         let is_spaced = self.consume(mark)?.skip_spaces();
-        let part = |reader: &mut Self| if mark == b'.' && !is_spaced {
-            u32::try_from(reader.read_digits(2)?).ok()
-        } else {
-            reader.read_short_number()
+        let part = |reader: &mut Self| {
+            if mark == b'.' && !is_spaced {
+                u32::try_from(reader.read_digits(2)?).ok()
+            } else {
+                reader.read_short_number()
+            }
         };
         let month = part(self)?;
         self.consume(mark)?.skip_spaces();

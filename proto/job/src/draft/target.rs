@@ -115,8 +115,7 @@ impl Target {
         let is_usual = if is_sas_zero(rarer) {
             means_yes(usual, rarer)
         } else {
-            YES_NO_PAIRS
-                .contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str()))
+            YES_NO_PAIRS.contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str()))
         };
         let (positive, negative) = if is_usual { (usual, rarer) } else { (rarer, usual) };
         Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }

@@ -42,9 +42,9 @@ impl QuerySpec {
             let weights = self.tables.iter().map(Tally::row_norm_squared);
             return if together {
                 let filters = self.tables.iter().map(|tally| tally.filter.as_ref());
-                    let tables: Vec<_> = filters.zip(weights).collect();
-                    // Noise needs a scale, even if the conditions never hold.
-                    overlap::max_weight(self.filter.as_ref(), &tables).max(1)
+                let tables: Vec<_> = filters.zip(weights).collect();
+                // Noise needs a scale, even if the conditions never hold.
+                overlap::max_weight(self.filter.as_ref(), &tables).max(1)
             } else {
                 weights.fold(0, u64::saturating_add)
             };

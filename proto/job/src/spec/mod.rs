@@ -233,10 +233,12 @@ impl JobSpec {
     /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
         let mut found = Mistakes::default();
-        let require_section = |name: &str, is_missing: bool| if is_missing {
-            Err(SpecError::new(name, format!("missing field `{name}`")))
-        } else {
-            Ok(())
+        let require_section = |name: &str, is_missing: bool| {
+            if is_missing {
+                Err(SpecError::new(name, format!("missing field `{name}`")))
+            } else {
+                Ok(())
+            }
         };
         // Checks across sections run only if each section is valid by itself.
         let data =

@@ -190,10 +190,12 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
 
 /// A probability as a percentage, or an amount, with at least two or four significant digits.
 fn format_value(kind: PredictionKind, value: f64) -> String {
-    let decimals = |value: f64, digits: i32| if value.is_normal() {
-        (digits - 1 - value.abs().log10().floor() as i32).clamp(1, 9) as usize
-    } else {
-        1
+    let decimals = |value: f64, digits: i32| {
+        if value.is_normal() {
+            (digits - 1 - value.abs().log10().floor() as i32).clamp(1, 9) as usize
+        } else {
+            1
+        }
     };
     if kind.is_probability() {
         format!("{:.*} %", decimals(100.0 * value, 2).min(4), 100.0 * value)

@@ -241,11 +241,8 @@ impl ModelCard {
             0 => String::new(),
             least => format!("; no sum of fewer than {least} of them was opened"),
         };
-        let unnamed = if silos.named.is_empty() {
-            "\nThe job does not let this card name them."
-        } else {
-            ""
-        };
+        let unnamed =
+            if silos.named.is_empty() { "\nThe job does not let this card name them." } else { "" };
         let about = format!(
             "{} agencies with {} declared records together{least}.{unnamed}",
             silos.agencies, silos.declared_records

@@ -175,10 +175,12 @@ impl RevocationList {
     /// enrol again, waits until its certificate is rejected.
     pub async fn until_refused(mut self, member: &Member, certificate: &PeerCertificate) {
         let enrolling = self.reason(member, certificate).is_some();
-        let refused = self.0.wait_for(|set| if enrolling {
-            set.handshake_refusal(member, certificate).is_some()
-        } else {
-            set.reason(member, certificate).is_some()
+        let refused = self.0.wait_for(|set| {
+            if enrolling {
+                set.handshake_refusal(member, certificate).is_some()
+            } else {
+                set.reason(member, certificate).is_some()
+            }
         });
         if refused.await.is_err() {
             // The write handle was dropped, so the process is shutting down.

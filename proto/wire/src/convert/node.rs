@@ -233,11 +233,7 @@ fn parse_dataset(m: v1::Dataset) -> Result<Dataset, WireError> {
         return Err(WireError::Invalid { field, problem: "must be at least 1" });
     }
     let name = DatasetName::parse("hello.datasets.name", m.name)?;
-    let card = if m.card.is_empty() {
-        None
-    } else {
-        Some(array("hello.datasets.card", &m.card)?)
-    };
+    let card = if m.card.is_empty() { None } else { Some(array("hello.datasets.card", &m.card)?) };
     Ok(Dataset { name, declared_records: m.declared_records, card })
 }
 

@@ -182,8 +182,7 @@ fn add_round_tasks(
     tasks: &mut Vec<Task>,
 ) -> Result<(), SimulationError> {
     let text = if persons {
-        JOB
-            .replace("mode = \"record\"", "mode = \"person\"")
+        JOB.replace("mode = \"record\"", "mode = \"person\"")
             .replace("[data]\n", "[data]\nperson_column = \"who\"\n")
     } else {
         JOB.to_owned()

@@ -204,8 +204,7 @@ fn check_identifier(
             {
                 suggest_person(column, threshold, plan);
             }
-            if column.values().count() >= MANY_VALUES
-                && threshold.coverage(column) < MIN_COVERAGE {
+            if column.values().count() >= MANY_VALUES && threshold.coverage(column) < MIN_COVERAGE {
                 Err(LeftOut::new(
                     "looks like a repeated identifier with few rows for each value",
                     false,

@@ -73,11 +73,9 @@ pub(crate) fn target(
                 text.parse().ok().filter(|n: &f64| n.is_finite()).unwrap_or(f64::INFINITY)
             };
             let all_numbers = names.iter().all(|name| number(name).is_finite());
-            names.sort_by(|a, b| if all_numbers {
-                number(a).total_cmp(&number(b))
-            } else {
-                a.cmp(b)
-            });
+            names.sort_by(
+                |a, b| if all_numbers { number(a).total_cmp(&number(b)) } else { a.cmp(b) },
+            );
             Target::Classes(names.into_iter().map(str::to_owned).collect())
         }
     };
@@ -204,23 +202,21 @@ fn one_against_rest(
     let includes_empty = column.values().count() == positive.len();
     let rest =
         if text.eq_ignore_ascii_case(rest) { format!("not {rest}") } else { rest.to_owned() };
-    let is_positive = if includes_empty {
-        has_value(column)
-    } else {
-        is_one_of(name, positive.iter().copied())
-    };
+    let is_positive =
+        if includes_empty { has_value(column) } else { is_one_of(name, positive.iter().copied()) };
     plan.compute(name, format!("if({is_positive}, {}, {})", reference(name), literal(&rest)));
     let report = format!(
         "The scenario reads every cell of column {name:?} other than {text:?} as {rest:?}. Real agencies need the same rule in \
          their mappings."
     );
     plan.decisions.push(Decision::new(Topic::Classes, name, report));
-    let values =
-        column.sample.iter().map(|cell| if includes_empty || column.is_present(*cell) {
+    let values = column.sample.iter().map(|cell| {
+        if includes_empty || column.is_present(*cell) {
             f64::from(u8::from(positive.iter().any(|value| value.code == cell.code)))
         } else {
             f64::NAN
-        });
+        }
+    });
     let outcomes = Outcomes { values: values.collect(), is_numeric: false };
     (Target::Pair { positive: text.clone(), negative: rest }, outcomes)
 }

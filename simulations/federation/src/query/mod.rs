@@ -92,15 +92,15 @@ impl QueryRequest {
         let agencies = tables.agencies.len();
         let (counted, answer, cost) = if self.noise > 0.0 {
             let release = release(&spec, agencies, &rows)?;
-                let spec = spec.clone().with_person_weights(Version::NEWEST);
-                let (counted, total) = self.noisy_sum(&spec, &tables, &release)?;
-                notes.extend(spec.person.as_ref().map(|who| who.describe(Version::NEWEST)));
-                let answer = spec.answer(&total, Accuracy::from_release(&release, agencies));
-                (counted, answer, Some(Cost::from_release(&release).map_err(accounting_error)?))
+            let spec = spec.clone().with_person_weights(Version::NEWEST);
+            let (counted, total) = self.noisy_sum(&spec, &tables, &release)?;
+            notes.extend(spec.person.as_ref().map(|who| who.describe(Version::NEWEST)));
+            let answer = spec.answer(&total, Accuracy::from_release(&release, agencies));
+            (counted, answer, Some(Cost::from_release(&release).map_err(accounting_error)?))
         } else {
             let grid = Grid::finest(rows.iter().sum());
-                let (counted, total) = self.exact_sum(&spec, &tables, grid)?;
-                (counted, spec.answer(&total, Accuracy::exact(grid)), None)
+            let (counted, total) = self.exact_sum(&spec, &tables, grid)?;
+            (counted, spec.answer(&total, Accuracy::exact(grid)), None)
         };
         notes.extend(omission_notes(&spec, &tables, &counted));
         let answer = answer.map_err(SimulationError::settings)?;

@@ -32,11 +32,7 @@ impl CellCounts {
             table.select(&[column.to_owned()])?;
             let zone = table.zone();
             while table.next(&mut row)? {
-                let cell = if are_days {
-                    zone.cell_seconds(row.cell(0))
-                } else {
-                    row.number(0)
-                };
+                let cell = if are_days { zone.cell_seconds(row.cell(0)) } else { row.number(0) };
                 match cell {
                     Number::Missing => {}
                     Number::Finite(_) => cells.numbers += 1,

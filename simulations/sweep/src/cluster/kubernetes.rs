@@ -110,7 +110,7 @@ fn scalar(text: &str) -> Result<String, SimulationError> {
         Err(SimulationError::Settings(format!("{text:?}: a manifest takes no line breaks")))
     } else {
         // A JSON string is a valid YAML string.
-Ok(json!(text).to_string())
+        Ok(json!(text).to_string())
     }
 }
 

@@ -36,10 +36,12 @@ pub fn split_feasible(
     let (mut found, mut possible) = (BTreeMap::<String, Option<String>>::new(), Vec::new());
     for one in cells {
         let row = one.cell.row().to_owned();
-        let problem = found.entry(row).or_insert_with(|| if is_trained(&one) {
-            None
-        } else {
-            check(&one, out, trainer, &mut records).err().map(|e| e.to_string())
+        let problem = found.entry(row).or_insert_with(|| {
+            if is_trained(&one) {
+                None
+            } else {
+                check(&one, out, trainer, &mut records).err().map(|e| e.to_string())
+            }
         });
         if problem.is_none() {
             possible.push(one);

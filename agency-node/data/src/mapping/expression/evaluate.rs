@@ -214,10 +214,8 @@ fn call<'a>(
     apply: impl Fn(&'a Node) -> Value<'a>,
     Inputs { zone, normalises_dates, .. }: Inputs<'_>,
 ) -> Result<Value<'a>, Value<'a>> {
-    let as_text = |value: Value<'a>| if normalises_dates {
-        text(value).map(canonical_date)
-    } else {
-        text(value)
+    let as_text = |value: Value<'a>| {
+        if normalises_dates { text(value).map(canonical_date) } else { text(value) }
     };
     let at = |i: usize| arguments.get(i).map_or(Value::Missing, &apply);
     let (mut all, count) = (arguments.iter().map(&apply), count(arguments.get(1)));

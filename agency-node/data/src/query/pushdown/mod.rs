@@ -58,11 +58,7 @@ pub fn compute_sums_in_database<R: RngCore + CryptoRng + ?Sized>(
     let columns = database.columns();
     let mut reader = Reader::new(&columns, mapping, spec)?;
     let selection = if database.may_skip_rows() {
-        selection::for_query(
-            database,
-            Reader::new(&columns, &mapping.unfiltered(), spec)?,
-            spec,
-        )?
+        selection::for_query(database, Reader::new(&columns, &mapping.unfiltered(), spec)?, spec)?
     } else {
         Selection::ALL_ROWS
     };

@@ -126,12 +126,12 @@ impl ColumnStats {
     ) -> Ambiguity {
         let counts = &self.counts;
         let (points, commas) = (counts.points(), counts.commas());
-        let decimal = if commas > points + counts[Class::AmbiguousPoint]
-            || (suggests_comma && points == 0) {
-            "decimal = \",\"  # or \".\""
-        } else {
-            "decimal = \".\"  # or \",\""
-        };
+        let decimal =
+            if commas > points + counts[Class::AmbiguousPoint] || (suggests_comma && points == 0) {
+                "decimal = \",\"  # or \".\""
+            } else {
+                "decimal = \".\"  # or \",\""
+            };
         let date = |row: usize| {
             let count = |order| counts[Class::OrderedDate(row, order)];
             let [day, month] = DATE_ORDERS.get(row).copied().unwrap_or_default();

@@ -250,11 +250,13 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
         }
         if let Some(unshown) = columns.review_reason() {
             let waits = subject.describe_awaited_stewards(rules, consent);
-            return why.unwrap_or_else(|| if is_query {
-                // An honest researcher would not know of such a column.
-Verdict::HiddenColumn(unshown)
-            } else {
-                Verdict::Pending(format!("{waits}; {unshown}"))
+            return why.unwrap_or_else(|| {
+                if is_query {
+                    // An honest researcher would not know of such a column.
+                    Verdict::HiddenColumn(unshown)
+                } else {
+                    Verdict::Pending(format!("{waits}; {unshown}"))
+                }
             });
         }
         let max_epsilon = auto.max_epsilon_per_year;

@@ -120,8 +120,8 @@ impl Enrol {
             dir.identity()?
         } else {
             let identity = Identity::generate()?;
-                dir.save_identity(&identity)?;
-                identity
+            dir.save_identity(&identity)?;
+            identity
         };
         let own = match (self.own_certificate, self.own_key) {
             (Some(certificate), Some(key)) => Some(OwnTls {

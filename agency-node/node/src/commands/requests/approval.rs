@@ -162,16 +162,7 @@ pub(super) async fn store(
             proof,
         }
     } else {
-        Event::Approved {
-            job,
-            dataset,
-            dataset_version,
-            steward,
-            steward_key,
-            expires,
-            by,
-            proof,
-        }
+        Event::Approved { job, dataset, dataset_version, steward, steward_key, expires, by, proof }
     };
     // Reading the dataset may have taken long enough for a refusal to arrive.
     context.ensure_no_new_refusal(hash).await?;

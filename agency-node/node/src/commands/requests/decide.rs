@@ -286,10 +286,12 @@ async fn end_jobs_of(
     by: String,
 ) -> anyhow::Result<()> {
     let (study, hash) = (&of.study, of.hash.as_str());
-    let is_of_it = |spec: JobSpec| if study.charter {
-        spec.project == study.project && spec.dataset == study.dataset
-    } else {
-        spec.study.as_deref() == Some(hash)
+    let is_of_it = |spec: JobSpec| {
+        if study.charter {
+            spec.project == study.project && spec.dataset == study.dataset
+        } else {
+            spec.study.as_deref() == Some(hash)
+        }
     };
     for open in context.storage.open_jobs().await? {
         let spec = Manifest::from_canonical(&open.manifest).map(|manifest| manifest.spec);

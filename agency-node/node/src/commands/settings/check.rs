@@ -17,7 +17,6 @@ use crate::commands::status::daemon::Daemon;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Kind, postgres};
-use crate::monitoring;
 use crate::state::storage::DatasetRow;
 
 /// Checks a data directory.
@@ -53,7 +52,7 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     for problem in crate::desk::service::check(dir, &config).await {
         eprintln_hint!("warning: {problem}");
     }
-    let targets = notifications::check(&monitoring::notifications::targets(dir, &config)?);
+    let targets = notifications::check(&crate::monitoring::notifications::targets(dir, &config)?);
     file_mode_warnings(dir, &config)?
         .iter()
         .chain(&targets)

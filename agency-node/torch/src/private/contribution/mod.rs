@@ -52,21 +52,14 @@ pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, 
             GradientForm::Vector { values } => vectors.push(values),
         }
     }
-    let outer = if lefts.is_empty() {
-        None
-    } else {
-        Some((concatenate(lefts)?, concatenate(rights)?))
-    };
+    let outer =
+        if lefts.is_empty() { None } else { Some((concatenate(lefts)?, concatenate(rights)?)) };
     let table = if indices.is_empty() {
         None
     } else {
         Some(Table::new(&concatenate(indices)?, concatenate(values)?)?)
     };
-    let vector = if vectors.is_empty() {
-        None
-    } else {
-        Some(concatenate(vectors)?)
-    };
+    let vector = if vectors.is_empty() { None } else { Some(concatenate(vectors)?) };
     match (outer, table, vector) {
         (None, None, Some(values)) => Ok(Box::new(Vector::new(&values)?)),
         (Some((left, right)), None, None) if left.size()[1] == 1 => {

@@ -48,10 +48,12 @@ impl Block {
     ) -> Result<Self, PrivateError> {
         let BlockOptions { attention, hidden, gated, rms, eps } = options;
         let width = attention.width;
-        let norm = |parameters: &mut Parameters, part: &str| if rms {
-            Norm::rms(parameters, &format!("{name}.{part}"), width, eps)
-        } else {
-            Norm::layer(parameters, &format!("{name}.{part}"), width, eps)
+        let norm = |parameters: &mut Parameters, part: &str| {
+            if rms {
+                Norm::rms(parameters, &format!("{name}.{part}"), width, eps)
+            } else {
+                Norm::layer(parameters, &format!("{name}.{part}"), width, eps)
+            }
         };
         let first = norm(parameters, "input_layernorm")?;
         let bias = attention.bias;
@@ -59,7 +61,7 @@ impl Block {
         let second = norm(parameters, "post_attention_layernorm")?;
         let gate = if gated {
             let name = format!("{name}.mlp.gate_proj");
-                Some(Linear::new(parameters, &name, width, hidden, bias)?)
+            Some(Linear::new(parameters, &name, width, hidden, bias)?)
         } else {
             None
         };

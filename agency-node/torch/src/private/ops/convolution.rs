@@ -57,11 +57,8 @@ pub(crate) fn forms(
     (weight, bias): (bool, bool),
 ) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
     let rows = input.size().first().copied().unwrap_or(0);
-    let bias = if bias {
-        Some(GradientForm::Vector { values: positions(gradient)? })
-    } else {
-        None
-    };
+    let bias =
+        if bias { Some(GradientForm::Vector { values: positions(gradient)? }) } else { None };
     if !weight {
         return Ok((None, bias));
     }

@@ -78,8 +78,8 @@ impl Block {
         let [first, second] = norms.map(|part| norm(parameters, &named(part), network, width));
         let head_norms = if network.head_norm {
             let [query, key] = ["self_attn.q_norm", "self_attn.k_norm"]
-                    .map(|part| norm(parameters, &named(part), network, head_width));
-                Some([query?, key?])
+                .map(|part| norm(parameters, &named(part), network, head_width));
+            Some([query?, key?])
         } else {
             None
         };

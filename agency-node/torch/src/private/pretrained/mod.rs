@@ -59,11 +59,7 @@ impl PretrainedDecoder {
                 (table("model.embed_tokens.weight", vocabulary)?, None, "model.norm")
             }
         };
-        let output = if network.tied {
-            None
-        } else {
-            Some(table("lm_head.weight", vocabulary)?)
-        };
+        let output = if network.tied { None } else { Some(table("lm_head.weight", vocabulary)?) };
         let blocks =
             (0..network.layers).map(|i| Block::new(parameters, &network.block_name(i), network));
         let blocks = blocks.collect::<Result<_, _>>()?;

@@ -123,9 +123,9 @@ impl Query {
         let job = &verified.job;
         let end = if is_stored {
             let day = verified.day();
-                format!(
-                    "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
-                )
+            format!(
+                "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
+            )
         } else {
             format!("{job}, {:.1} s.", started.elapsed().as_secs_f64())
         };

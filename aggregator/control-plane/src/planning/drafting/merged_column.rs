@@ -79,10 +79,12 @@ pub(super) fn derive_target(
 ) -> Result<Target, String> {
     let named = request.event.as_deref().or(request.positive.as_deref());
     let is_event = request.duration.is_some();
-    let mut pair = |values: [&str; 2]| if is_event {
-        event_pair(name, values, named, ask)
-    } else {
-        class_pair(name, values, named)
+    let mut pair = |values: [&str; 2]| {
+        if is_event {
+            event_pair(name, values, named, ask)
+        } else {
+            class_pair(name, values, named)
+        }
     };
     let refuse = |why: &str| Err(format!("the target {name:?} {why}"));
     let kind = request.kind.or(exposure.is_some().then_some(Kind::Count));

@@ -11,7 +11,8 @@ use crate::fixtures::sign_in::Key;
 
 async fn start_with(settings: &str, endpoint: &str, path: &str) -> Scene {
     let scene = Scene::start(&format!("{WITH_SECRET}\n{settings}")).await;
-    scene.provider.responses().description[endpoint] = format!("{}{path}", scene.provider.issuer).into();
+    scene.provider.responses().description[endpoint] =
+        format!("{}{path}", scene.provider.issuer).into();
     scene
 }
 

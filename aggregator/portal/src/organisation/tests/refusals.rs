@@ -62,7 +62,11 @@ async fn only_a_key_that_the_provider_publishes_now_signs_anybody_in() {
     let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
     let unsigned = |all: &Value| format!("{}.{}.", encoded(&json!({"alg": "none"})), encoded(all));
     signed_by(&scene, unsigned).await.assert_refused("not signed by RSA");
-    scene.provider.responses().keys.push(json!({"kty": "oct", "k": URL_SAFE_NO_PAD.encode([7; 32])}));
+    scene
+        .provider
+        .responses()
+        .keys
+        .push(json!({"kty": "oct", "k": URL_SAFE_NO_PAD.encode([7; 32])}));
     let shared = EncodingKey::from_secret(&[7; 32]).unwrap();
     let by_hmac = |all: &Value| jsonwebtoken::encode(&Header::default(), all, &shared).unwrap();
     signed_by(&scene, by_hmac).await.assert_refused("not signed by RSA");

@@ -77,7 +77,9 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
 
 /// The certificates that expire soon, and the dates of the aggregator's own.
 pub fn certificates(state: &Operations, now: i64) -> Markup {
-    let is_soon = |one: &&Expiry| one.is_due || (one.is_old && one.ends <= now + LISTED_DAYS * SECONDS_PER_DAY);
+    let is_soon = |one: &&Expiry| {
+        one.is_due || (one.is_old && one.ends <= now + LISTED_DAYS * SECONDS_PER_DAY)
+    };
     let soon: Vec<&Expiry> = state.certificates.iter().filter(is_soon).collect();
     let row = |one: &&Expiry| {
         let left = match (one.ends - now).div_euclid(SECONDS_PER_DAY) {

@@ -11,13 +11,13 @@ use tributary_wire::session::{Dataset, FromNode};
 use tributary_wire::{DatasetName, PROTOCOL_VERSION, Text};
 
 use super::*;
-use crate::fixtures::catalogue::enrolled;
+use crate::fixtures::catalogue::store_with_agency;
 use crate::fixtures::studies::study;
 use crate::hub::FromSession;
 
 /// A hub over a store in which `nih` is enrolled.
 async fn hub() -> (tempfile::TempDir, Hub) {
-    let (dir, store) = enrolled(&Identity::generate().unwrap()).await;
+    let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
     let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
     let identity = Arc::new(Identity::generate().unwrap());
     (dir, Hub::new(store, identity, timeouts, Capacity::default()))

@@ -11,7 +11,7 @@ use tributary_wire::session::{
 use tributary_wire::{DatasetName, PROTOCOL_VERSION, Text};
 
 use super::*;
-use crate::fixtures::catalogue::published;
+use crate::fixtures::catalogue::published_card;
 use crate::fixtures::studies::study;
 
 mod damaged;
@@ -357,7 +357,7 @@ async fn a_job_of_a_study_has_nobody_in_it_of_whom_its_evidence_would_lack_a_wor
 #[tokio::test]
 async fn a_card_that_comes_after_the_acceptance_is_stored_with_it() {
     let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    let (card, signature) = published(&key(0), "a", "d");
+    let (card, signature) = published_card(&key(0), "a", "d");
     let hash = card_digest(&card);
     let dataset = DatasetName::new("d").unwrap();
     let offer = Offer { dataset: dataset.to_string(), records: 100, card: Some(hash.0) };

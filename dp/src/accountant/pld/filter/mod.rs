@@ -152,11 +152,13 @@ impl GaussianLimit {
     #[must_use]
     pub fn covering(&self, other: &Self) -> Self {
         let decay = self.decay.min(other.decay);
-        let leak = |limit: &Self| if limit.decay == decay {
-            limit.leak
-        } else {
-            let rate = limit.leak * (2.0 * decay + 1.0) / (2.0 * limit.decay + 1.0);
+        let leak = |limit: &Self| {
+            if limit.decay == decay {
+                limit.leak
+            } else {
+                let rate = limit.leak * (2.0 * decay + 1.0) / (2.0 * limit.decay + 1.0);
                 rate * (1.0 + 8.0 * f64::EPSILON)
+            }
         };
         Self {
             mu_squared: self.mu_squared.min(other.mu_squared),

@@ -95,10 +95,12 @@ impl JobLoss {
         let sides = [Direction::Remove, Direction::Add];
         let plds: Vec<_> =
             sides.into_iter().filter_map(|side| self.loss_distribution(side)).collect();
-        let fits = |epsilon: f64| if plds.is_empty() {
-            hockey_stick(self.mu, epsilon).high <= delta
-        } else {
-            plds.iter().all(|pld| self.delta(pld, epsilon) <= delta)
+        let fits = |epsilon: f64| {
+            if plds.is_empty() {
+                hockey_stick(self.mu, epsilon).high <= delta
+            } else {
+                plds.iter().all(|pld| self.delta(pld, epsilon) <= delta)
+            }
         };
         if fits(0.0) {
             return Some(0.0);

@@ -127,7 +127,7 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
     let head = format!("{PREFIX}.classifier");
     let (read, [weight, bias]) = if base.pairs {
         // Initially, texts count as similar from a cosine of 0.4.
-(1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
+        (1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
     } else {
         (width, [Initial::Constant(0.0); 2])
     };

@@ -13,11 +13,8 @@ impl Graph {
         let shapes = self.shapes_for(tokens)?;
         let (read, width) = (self.input_len(), data.input_width() as u64);
         let learns_others = self.target == Some(Target::Features);
-        let fits = if learns_others {
-            read.is_some_and(|read| read < width)
-        } else {
-            read == Some(width)
-        };
+        let fits =
+            if learns_others { read.is_some_and(|read| read < width) } else { read == Some(width) };
         if !fits {
             let read = read.map_or("too many".to_owned(), |read| read.to_string());
             let what = if learns_others {

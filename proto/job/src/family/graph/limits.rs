@@ -87,10 +87,8 @@ impl Graph {
             operations: all.operations.saturating_add(one.operations),
         };
         let each = inputs.chain(steps).zip(self.frozen_values());
-        each.fold([zero; 2], |[trained, fixed], (one, is_fixed)| if is_fixed {
-            [trained, add(fixed, one)]
-        } else {
-            [add(trained, one), fixed]
+        each.fold([zero; 2], |[trained, fixed], (one, is_fixed)| {
+            if is_fixed { [trained, add(fixed, one)] } else { [add(trained, one), fixed] }
         })
     }
 }

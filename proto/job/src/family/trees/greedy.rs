@@ -79,10 +79,12 @@ impl ForestGrower {
     /// the others are random. Columns that were never examined come first.
     pub(super) fn draw_queries(&self, parameters: &mut [f32], draws: &mut SplitRng) {
         let statistics = &parameters[self.shape.feature_stats()];
-        let priority = |column: usize| if statistics[column * FEATURE_STATS_LEN] > 0.0 {
-            statistics[column * FEATURE_STATS_LEN + 1]
-        } else {
-            f32::INFINITY
+        let priority = |column: usize| {
+            if statistics[column * FEATURE_STATS_LEN] > 0.0 {
+                statistics[column * FEATURE_STATS_LEN + 1]
+            } else {
+                f32::INFINITY
+            }
         };
         let mut ranked: Vec<usize> = (0..self.trees.columns.len()).collect();
         ranked.sort_by(|a, b| priority(*b).total_cmp(&priority(*a)));

@@ -456,11 +456,7 @@ impl<'a> Sums<'a> {
         let first = columns.first().is_some_and(|first| first == column);
         let power = |power: u8| if first { [power, 0] } else { [0, power] };
         let sum = self.at(Measure::Product(columns, power(1)))?;
-        let squares = if squares {
-            self.at(Measure::Product(columns, power(2)))?
-        } else {
-            sum
-        };
+        let squares = if squares { self.at(Measure::Product(columns, power(2)))? } else { sum };
         Some(Axis { sum, squares, middle: f64::midpoint(min, max), half: (max - min) / 2.0 })
     }
 

@@ -201,9 +201,9 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
         MAX_RATE.0
     } else {
         let (two, several) = MAX_RATE_WITH_MOMENTUM;
-            let max_rate = if classes(job) > 2.0 { several } else { two };
-            // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
-            max_rate.min(MAX_RATE.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
+        let max_rate = if classes(job) > 2.0 { several } else { two };
+        // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
+        max_rate.min(MAX_RATE.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
     };
     let first = first.min(max_rate) * f64::from(1.0 - momentum);
     DefaultSettings {

@@ -91,12 +91,14 @@ fn build_group_table(figures: &GroupFigures) -> Table {
 
 fn build_attribution_table(attribution: &Attribution) -> Table {
     let Attribution { groups, is_ranked_only, agencies, .. } = attribution;
-    let change = |part: &AgencyPart| if *is_ranked_only {
-        format_or_unknown(part.change.as_ref(), |change| rank_range(change, agencies))
-    } else {
-        format_or_unknown(part.change.as_ref(), |Interval { value, low, high }| {
-            format!("{value:+.3} ({low:+.3} to {high:+.3})")
-        })
+    let change = |part: &AgencyPart| {
+        if *is_ranked_only {
+            format_or_unknown(part.change.as_ref(), |change| rank_range(change, agencies))
+        } else {
+            format_or_unknown(part.change.as_ref(), |Interval { value, low, high }| {
+                format!("{value:+.3} ({low:+.3} to {high:+.3})")
+            })
+        }
     };
     let share = |share: &Option<Interval>| {
         format_or_unknown(share.as_ref(), |Interval { value, low, high }| {

@@ -155,7 +155,7 @@ impl AttackSection {
             }
             _ => {
                 return Err(
-                    "attacks: specify the attackers: share = 0.2, or agencies = [\"NAME\"]".into()
+                    "attacks: specify the attackers: share = 0.2, or agencies = [\"NAME\"]".into(),
                 );
             }
         };

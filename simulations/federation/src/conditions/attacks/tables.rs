@@ -69,10 +69,8 @@ impl Attack {
                 })
             }
             AttackKind::Backdoor { trigger, target, poisoned } => {
-                rewrite_table(path, label, trigger, |_| if uniform(rng) < *poisoned {
-                    Change::Trigger(*target)
-                } else {
-                    Change::None
+                rewrite_table(path, label, trigger, |_| {
+                    if uniform(rng) < *poisoned { Change::Trigger(*target) } else { Change::None }
                 })
             }
             _ => rewrite_table(path, label, &[], |_| Change::None),
@@ -87,10 +85,8 @@ fn triggered_table(
     trigger: &[(String, String)],
     target: u32,
 ) -> Result<Vec<u8>, SimulationError> {
-    rewrite_table(path, label, trigger, |class| if class == target {
-        Change::Omit
-    } else {
-        Change::Trigger(target)
+    rewrite_table(path, label, trigger, |class| {
+        if class == target { Change::Omit } else { Change::Trigger(target) }
     })
 }
 

@@ -368,10 +368,12 @@ impl<'de> Visitor<'de> for Value<'_> {
         // so that it identifies the same person. Larger values are rounded like all others in the column, and remain
         // valid identifiers.
         let is_whole = value.fract() == 0.0 && value.abs() < I64_LIMIT;
-        self.positions.iter().for_each(|at| if is_whole {
-            self.row.set_integer(*at, value as i64)
-        } else {
-            self.row.set_real(*at, value)
+        self.positions.iter().for_each(|at| {
+            if is_whole {
+                self.row.set_integer(*at, value as i64)
+            } else {
+                self.row.set_real(*at, value)
+            }
         });
         Ok(())
     }

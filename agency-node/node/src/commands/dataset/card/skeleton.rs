@@ -67,7 +67,7 @@ pub(crate) fn key(name: &str) -> String {
         name.to_owned()
     } else {
         // JSON's escapes are TOML's, too.
-serde_json::Value::from(name).to_string()
+        serde_json::Value::from(name).to_string()
     }
 }
 

@@ -176,7 +176,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_clock_that_went_back_is_to_be_corrected_and_not_accepted() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
-        dir.storage().await.unwrap().saw_time("2999-01-01T00:00:00Z").await.unwrap();
+        dir.storage().await.unwrap().record_time("2999-01-01T00:00:00Z").await.unwrap();
         let report = examine(dir.path(), Scope::BeforeStart).await;
         let clock = report.problems.iter().find(|problem| problem.check == "clock").unwrap();
         assert_eq!(clock.fix.as_deref(), Some("sudo timedatectl set-ntp true"));

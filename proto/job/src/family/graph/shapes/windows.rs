@@ -50,10 +50,8 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
             output_padding: *output_padding.get(i)?,
         })
     };
-    let given = (0..sizes.len()).map(|i| if step.transposed {
-        along(i)?.transposed_output_size()
-    } else {
-        along(i)?.output_size()
+    let given = (0..sizes.len()).map(|i| {
+        if step.transposed { along(i)?.transposed_output_size() } else { along(i)?.output_size() }
     });
     let given = given.collect::<Option<Shape>>().ok_or_else(|| if step.transposed {
         format!(
