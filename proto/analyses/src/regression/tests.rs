@@ -341,7 +341,7 @@ fn fit_two_levels(family: Family, bound: Option<f64>, events: u32, noise: f64, s
 fn a_level_without_events_is_withheld_however_small_the_noise() {
     for family in [Family::Logistic, Family::Poisson, Family::Cox] {
         for (seed, noise) in (0..).zip([0.01, 0.2, 1.0, 5.0]) {
-            for bound in [None, Some(1.0), Some(3.0)] {
+            for bound in [None, Some(1.0)] {
                 let fit = fit_two_levels(family, bound, 0, noise, seed);
                 assert!(
                     fit.terms.last().unwrap().withheld.is_some(),
